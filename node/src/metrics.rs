@@ -39,6 +39,7 @@ pub(crate) fn register(
     shared.meters.register(registry)?;
     scrub::register(registry, &shared.scrub)?;
     standby_interface::request_log::register(registry)?;
+    standby_interface::Limit::register_metrics(registry)?;
     registry.register(Box::new(DroppedLogLines::new()?))?;
     registry.register(Box::new(PullingGauge::new(
         "etcd_server_has_leader",

@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
-use standby_interface::{Role, RoleInfo, Slot, Slots};
+use standby_interface::{Role, RoleInfo, Slot, Slots, rate_limited};
 use standby_relay::report::{FEATURE_HEADER, PING};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -81,7 +81,7 @@ async fn accept(listener: &TcpListener, slots: &Slots) -> Option<(TcpStream, Slo
     match listener.accept().await {
         Ok((stream, address)) => Some((stream, slots.acquire(Some(address.ip())).await)),
         Err(error) => {
-            tracing::warn!(%error, "cannot accept a probe connection");
+            rate_limited!(tracing::warn!(%error, "cannot accept a probe connection"));
             tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
             None
         }

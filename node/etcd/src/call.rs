@@ -15,15 +15,18 @@
 mod connection;
 mod frames;
 mod inbound;
+mod message;
 mod outbound;
 mod pieces;
 mod reading;
 mod sending;
+mod throttle;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
+use standby_interface::Limit;
 use standby_interface::budget::{Client, Registration, Reservation};
 
 use crate::memory::{Counted, Memory};
@@ -32,11 +35,12 @@ use crate::trace::Trace;
 use connection::OpenCall;
 pub(crate) use connection::{CallKind, Connection};
 pub(crate) use frames::Frames;
-pub(crate) use inbound::{Throttled, read_ahead};
+pub(crate) use inbound::read_ahead;
 pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;
 pub(crate) use reading::Effort;
 use sending::Sending;
+pub(crate) use throttle::Throttled;
 
 /// The means to build an evicted message again, byte for byte.
 #[derive(Clone)]
@@ -107,9 +111,9 @@ impl Call {
         self.shared.connection.has_excess_watch_streams()
     }
 
-    /// Resolves when the connection ends its watch streams.
-    pub(crate) fn watch_streams_closing(&self) -> impl Future<Output = ()> + use<> {
-        let closing = self.shared.connection.watch_streams_closing.clone();
+    /// Resolves when the connection ends its watch and keep-alive streams.
+    pub(crate) fn streams_closing(&self) -> impl Future<Output = ()> + use<> {
+        let closing = self.shared.connection.streams_closing.clone();
         closing.cancelled_owned()
     }
 
@@ -147,7 +151,7 @@ impl Call {
 
     /// Closes the connection at once, with all its calls.
     fn close_connection(&self) {
-        self.shared.connection.aborted.cancel();
+        self.shared.connection.activity.abort(Limit::SlowClient);
     }
 
     /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.

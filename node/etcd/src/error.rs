@@ -6,7 +6,7 @@ use standby_core::texts::etcd::{
     COMPACTED, DOES_NOT_FIT, FUTURE_REVISION, LARGER_THAN, MIRRORING, SPACE_EXCEEDED,
     STANDBY_PREFIX, TOO_LARGE, TOO_MANY_OPERATIONS, TOO_MANY_REQUESTS,
 };
-use standby_interface::{LevelError, ReplicationError};
+use standby_interface::{LevelError, Limit, ReplicationError};
 use tonic::{Code, Status};
 
 pub use self::auth::AuthError;
@@ -47,7 +47,7 @@ pub enum EtcdError {
     #[error("etcdserver: request is {TOO_LARGE}")]
     RequestTooLarge,
     #[error("etcdserver: {TOO_MANY_REQUESTS}")]
-    TooManyRequests,
+    TooManyRequests(Limit),
     #[error("etcdserver: no leader")]
     NoLeader,
     #[error("etcdserver: leader changed")]
@@ -112,6 +112,20 @@ pub enum EtcdError {
 }
 
 impl EtcdError {
+    /// The limit that caused this error, if any.
+    pub(crate) const fn limit(&self) -> Option<Limit> {
+        Some(match self {
+            Self::TooManyRequests(limit) => *limit,
+            Self::RequestTooLarge | Self::TooManyOps | Self::TxnTooDeep => Limit::RequestSize,
+            Self::ResponseTooLarge | Self::ListingTooLarge | Self::ResponseDropped => {
+                Limit::ResponseSize
+            }
+            Self::ListingExpired => Limit::SlowClient,
+            Self::NoSpace => Limit::Space,
+            _ => return None,
+        })
+    }
+
     /// The gRPC code that etcd uses for this error.
     #[must_use]
     pub const fn code(&self) -> Code {
@@ -127,7 +141,7 @@ impl EtcdError {
             | Self::TxnTooDeep => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
             Self::NoSpace
-            | Self::TooManyRequests
+            | Self::TooManyRequests(_)
             | Self::ResponseTooLarge
             | Self::ListingTooLarge => Code::ResourceExhausted,
             Self::Corrupt => Code::DataLoss,
@@ -152,8 +166,12 @@ impl EtcdError {
     }
 }
 
+/// Also records a refusal, because an error becomes a status once, on its way to the client.
 impl From<EtcdError> for Status {
     fn from(error: EtcdError) -> Self {
+        if let Some(limit) = error.limit() {
+            limit.record(None);
+        }
         Self::new(error.code(), error.to_string())
     }
 }
@@ -171,7 +189,7 @@ impl From<ReplicationError> for EtcdError {
             ReplicationError::NotPrimary => Self::NotSupportedForLearner,
             ReplicationError::RoleLost => Self::LeaderChanged,
             ReplicationError::Timeout { .. } => Self::Timeout,
-            ReplicationError::Overloaded => Self::TooManyRequests,
+            ReplicationError::Overloaded => Self::TooManyRequests(Limit::Proposals),
             ReplicationError::TooLarge { .. } => Self::RequestTooLarge,
             ReplicationError::DiskFull { .. } => Self::NoSpace,
             ReplicationError::NotSynchronous { .. } => Self::BadLeaderTransferee,

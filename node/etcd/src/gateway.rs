@@ -18,6 +18,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version, header};
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
+use standby_interface::Limit;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
@@ -126,7 +127,7 @@ impl Gateway {
         let limit = Duration::from_millis(GATEWAY_QUEUED_MS);
         match timeout(limit, Arc::clone(calls).acquire_owned()).await {
             Ok(Ok(permit)) => Ok(Some(permit)),
-            _ => Err(EtcdError::TooManyRequests),
+            _ => Err(EtcdError::TooManyRequests(Limit::Calls)),
         }
     }
 }

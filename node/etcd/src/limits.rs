@@ -132,9 +132,6 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 pub const SNAPSHOT_HELD_RECORDS_MAX: usize = 32_768;
 /// A chunk ends once those records reach this size. Both sides read them to compare a digest.
 pub const SNAPSHOT_HELD_BYTES: usize = 16 * 1024 * 1024;
-/// Keys in the first message of a streamed range. Later messages grow toward the request size
-/// limit.
-pub const RANGE_STREAM_FIRST_KEYS: i64 = 10;
 
 // Snapshots in etcd's format, hashes, alarms, locks and elections.
 
@@ -215,17 +212,8 @@ pub const NO_LEADER_TIMEOUT_MS: u64 = 3_000;
 
 /// Maximum number of client connections. Others wait in the kernel's accept queue.
 pub const CLIENT_CONNECTIONS_MAX: usize = 20_000;
-/// Timeout for a client's first TLS message, and again for the rest of its handshake.
-pub const CLIENT_HANDSHAKE_MS: u64 = 10_000;
-/// Maximum number of TLS handshakes in progress.
+/// Maximum number of TLS handshakes that wait for a CPU together with the requests.
 pub const HANDSHAKES_MAX: usize = 64;
-/// How long a handshake counts as in progress at most.
-pub const HANDSHAKE_TURN_MS: u64 = 1_000;
-/// How long a handshake waits for its turn. gRPC clients give up after 20 s.
-pub const HANDSHAKE_WAIT_MS: u64 = 15_000;
-/// Timeout for a client's first bytes, so that a silent client cannot hold a connection slot
-/// forever.
-pub const CLIENT_FIRST_BYTES_MS: u64 = 10_000;
 /// Idle time before TCP keepalive probes start. They cover connections that are not, or not yet,
 /// HTTP/2.
 pub const CLIENT_KEEPALIVE_MS: u64 = 60_000;
@@ -235,9 +223,15 @@ pub const CLIENT_KEEPALIVE_INTERVAL_MS: u64 = 10_000;
 pub const CLIENT_KEEPALIVES_MAX: u32 = 3;
 /// Grace period for in-flight requests when connections are closed.
 pub const CLOSE_GRACE_MS: u64 = 1_000;
-/// Grace period for the requests of a client that is sent back to its relay. It is as long as the
-/// deadlines that clients commonly set.
-pub const BYPASS_GRACE_MS: u64 = 5_000;
+/// A connection that was asked to reconnect is closed once it has had no call for this long, in case
+/// its client ignores the GOAWAY.
+pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
+/// How long a connection of a congested node waits for its calls to end, before it reads further ones.
+pub const CONGESTION_WAIT: Duration = Duration::from_secs(2);
+/// The size of such a connection's reads: about two of the smallest calls.
+pub const CONGESTION_READ_BYTES: usize = 128;
+/// Interval between a waiting connection's checks for the end of the congestion.
+pub const CONGESTION_POLL: Duration = Duration::from_millis(20);
 /// Interval between accepted connections while calls are being refused.
 pub const ACCEPT_OVERLOAD_MS: u64 = 10;
 /// Delay after `accept` fails, for example for lack of file descriptors.
@@ -258,13 +252,11 @@ pub const PING_ACK_FLUSH_BYTES: usize = 16 << 10;
 /// Maximum number of streams that a client may reset before they are accepted. Many requests time
 /// out together in a failover, and that must not close the connection.
 pub const H2_RESETS_PENDING_MAX: usize = 4_096;
-/// Interval of HTTP/2 pings to an idle client. etcd's default of two hours would let a vanished
-/// host hold its watches too long.
-pub const H2_KEEPALIVE_INTERVAL_MS: u64 = 60_000;
+/// Interval of HTTP/2 pings to an idle client. This is etcd's. A suspended process answers no ping,
+/// and TCP keepalive finds a vanished host.
+pub const H2_KEEPALIVE_INTERVAL_MS: u64 = 2 * 3_600_000;
 /// Timeout of those pings.
 pub const H2_KEEPALIVE_TIMEOUT_MS: u64 = 20_000;
-/// Minimum interval between warnings of failed TLS handshakes.
-pub const HANDSHAKE_WARNING_EVERY_MS: u64 = 10_000;
 /// A smaller response is not compressed.
 pub const GZIP_MIN_BYTES: usize = 1 << 10;
 /// A response of at least this size is compressed on a blocking thread.
@@ -307,7 +299,8 @@ pub const INDEX_LOAD_BYTES: RangeInclusive<usize> = 1 << 20..=32 << 20;
 /// A deletion of a range copies this much of its keys out of the index at a time.
 pub const DELETE_KEYS_BYTES: usize = 256 << 10;
 
-/// Delay between a follower rejecting a primary-only request and asking the client to reconnect.
+/// Delay between a follower rejecting a primary-only request and asking the client to reconnect, and
+/// between asking a client and ending its keep-alive streams.
 pub const RECONNECT_DELAY_MS: u64 = 250;
 /// Interval of HTTP/2 pings to the new primary while requests are forwarded to it.
 pub const FORWARD_KEEPALIVE_MS: u64 = 500;
@@ -452,8 +445,8 @@ pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 pub const CALLS_PER_CONNECTION_MIN: u64 = 4;
 /// Connections read no requests while this many refused calls wait to be answered.
 pub const REFUSALS_MAX: u64 = 256;
-/// A connection may have this many slots even when the node has too many.
-pub const SLOTS_PER_CONNECTION_MIN: u64 = 8;
+/// The entries of a connection's table of streams that are never taken back.
+pub const TABLE_ENTRIES_MIN: u64 = 8;
 /// A stream's waiting requests are decoded in chunks of this size.
 pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
 
@@ -502,20 +495,14 @@ pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
 pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
 /// The node allows as many concurrent calls as the limit divided by this.
 pub const MEMORY_PER_CALL_BYTES: u64 = 64 << 10;
-/// As many reads as the limit divided by this may wait for a turn. Beyond that, each connection may
-/// still have one.
-pub const MEMORY_PER_WAITING_READ_BYTES: u64 = 256 << 10;
-/// The node allows as many slots as the limit divided by this. A connection has one slot for each
-/// call at its peak of concurrent calls, because it keeps their memory.
-pub const MEMORY_PER_SLOT_BYTES: u64 = 16 << 10;
 /// Memory charged for a connection's buffers.
 pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
+/// Memory charged for an unused entry in a connection's table of streams, with those of its frames.
+pub const MEMORY_TABLE_ENTRY_BYTES: u64 = 2 << 10;
 /// Memory charged for a call in progress.
 pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
 /// Memory charged for an open watch stream with one watcher.
 pub const MEMORY_WATCH_STREAM_BYTES: u64 = 10 << 10;
-/// Minimum interval between warnings that watch streams are refused, or that one connection loses some.
-pub const WATCH_STREAMS_WARNING_EVERY: Duration = Duration::from_mins(1);
 /// Unwritten frames get the limit divided by this.
 pub const MEMORY_FRAMES_DIVISOR: u64 = 32;
 /// Requests up to this size may exceed the share of requests by a quarter.

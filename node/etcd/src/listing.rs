@@ -9,6 +9,8 @@
 //! the client has taken the previous one. So a client holds one window, however large its response
 //! is and however slowly it reads. Most listings are pages that fit one window, so the first window is
 //! read in the turn that measures the listing.
+//!
+//! `RangeStream` differs only in its encoding, in which each window is a message of its own.
 
 mod grpc;
 
@@ -21,6 +23,7 @@ use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use standby_interface::budget::{Priority, Reservation};
+use standby_interface::{Limit, rate_limited};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::body::Body;
 use tonic::{Response, Status};
@@ -31,7 +34,7 @@ use crate::error::EtcdError;
 use crate::limits::{LISTING_BATCHES_PER_TURN, LISTING_WINDOW_BYTES};
 use crate::state::{Cursor, Listing};
 
-pub(crate) use grpc::{range_response, txn_response};
+pub(crate) use grpc::{range_response, stream_response, txn_response};
 
 /// The memory that a window needs while it is read. A larger last record is charged afterwards.
 const WINDOW_RESERVATION_BYTES: u64 = 2 * LISTING_WINDOW_BYTES as u64;
@@ -49,6 +52,9 @@ pub(crate) trait Encoding: Send + Sync {
         is_first: bool,
         out: &mut Frames,
     ) -> Result<(), EtcdError>;
+
+    /// Completes a window that is not empty.
+    fn finish_window(&self, _window: &mut Frames) {}
 
     /// The trailers of a complete response.
     fn trailers(&self) -> Option<HeaderMap>;
@@ -76,7 +82,7 @@ pub(crate) async fn serve<M, C>(
     begin: impl FnOnce() -> Result<(C, Listing), EtcdError>,
     respond: impl Fn(C, Listing) -> Result<Response<M>, EtcdError>,
 ) -> Result<Response<M>, EtcdError> {
-    let (turn, memory) = call.first_turn(0).await?;
+    let (turn, memory) = call.turn(0).await?;
     let progress = run_blocking(|| {
         let (context, mut listing) = begin()?;
         measure_in_turn(&mut listing)?;
@@ -195,6 +201,9 @@ impl ListingBody {
                 break;
             }
         }
+        if !window.is_empty() {
+            self.encoding.finish_window(&mut window);
+        }
         Ok(window)
     }
 }
@@ -202,7 +211,11 @@ impl ListingBody {
 /// The error that ends a response in the middle of its message, where no status can be sent. It
 /// resets only this stream, with the code that gRPC clients take as `Unavailable` and retry.
 fn reset(error: &EtcdError) -> Status {
-    tracing::warn!(%error, "cannot finish a listing; its client must retry");
+    let limit = error
+        .limit()
+        .inspect(|limit| limit.count())
+        .map(Limit::label);
+    rate_limited!(tracing::warn!(limit, %error, "cannot finish a listing; its client must retry"));
     let mut status = Status::unavailable(error.to_string());
     status.set_source(Arc::new(h2::Error::from(h2::Reason::REFUSED_STREAM)));
     status

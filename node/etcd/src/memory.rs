@@ -1,19 +1,20 @@
 //! Tracks the use of the process's memory limit, and decides what still fits.
 //!
 //! The limit is divided into [shares](shares). The keys have the largest share, and most stores
-//! leave much of it unused. The unused part is lent to responses, requests and watch streams, which
-//! must give it back as the keys grow. Responses and requests do so when they end. Watch streams do
-//! not end by themselves, so the node closes those of the connections that [hold the most](watch_streams).
+//! leave much of it unused. The unused part is lent to the clients, which must give it back as the
+//! keys grow. Calls, requests and responses do so when they end. Watch streams and
+//! [tables of streams](stream_tables) do not end by themselves, so the node takes them from the
+//! connections that [hold the most](watch_streams).
 
 mod allowance;
 mod counted;
 mod footprint;
 mod shares;
+mod stream_tables;
 mod watch_streams;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 
 use parking_lot::Mutex;
 use standby_interface::budget::Budget;
@@ -24,8 +25,8 @@ use tokio::sync::Semaphore;
 use crate::limits::{
     BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, CALLS_PER_CONNECTION_MIN, FRAME_BYTES,
     FRAMES_DEFAULT_BYTES, INLINE_READS_MAX, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES,
-    MEMORY_PER_WRITE_BYTES, MEMORY_REQUEST_COPIES, MEMORY_WATCH_STREAM_BYTES, RECORD_CACHE_BYTES,
-    REFUSALS_MAX, SLOTS_PER_CONNECTION_MIN, WATCH_STREAMS_WARNING_EVERY,
+    MEMORY_PER_WRITE_BYTES, MEMORY_REQUEST_COPIES, MEMORY_TABLE_ENTRY_BYTES,
+    MEMORY_WATCH_STREAM_BYTES, RECORD_CACHE_BYTES, REFUSALS_MAX,
 };
 
 pub use allowance::Allowance;
@@ -34,6 +35,8 @@ pub(crate) use counted::Counted;
 pub use counted::RequestMemory;
 pub(crate) use footprint::Footprint;
 use shares::EtcdShares;
+pub(crate) use stream_tables::Activity;
+use stream_tables::StreamTables;
 use watch_streams::StreamCounts;
 
 /// The process's memory limit and its use. Cheap to clone.
@@ -64,12 +67,8 @@ struct Used {
     connections: Arc<AtomicU64>,
     calls: Arc<AtomicU64>,
     watch_streams: Arc<AtomicU64>,
-    peak_watch_streams: AtomicU64,
     watch_streams_by_connection: Mutex<StreamCounts>,
-    /// When refused watch streams were last logged.
-    warned_at: Mutex<Option<Instant>>,
-    /// The slots of all connections; see [`Memory::add_slot`].
-    slots: Arc<AtomicU64>,
+    stream_tables: StreamTables,
     /// The number of refused calls that were not answered yet.
     refusals: Arc<AtomicU64>,
     /// See [`Memory::take_has_refused`].
@@ -95,12 +94,48 @@ impl Used {
         load(&self.connections) * MEMORY_CONNECTION_BYTES
     }
 
+    fn open_calls(&self) -> u64 {
+        load(&self.calls) + load(&self.watch_streams)
+    }
+
+    fn stream_tables_bytes(&self) -> u64 {
+        self.stream_tables.spare(self.open_calls()) * MEMORY_TABLE_ENTRY_BYTES
+    }
+
+    fn connections_and_calls_bytes(&self) -> u64 {
+        self.connections_bytes()
+            + self.watch_streams_bytes()
+            + self.stream_tables_bytes()
+            + load(&self.calls) * MEMORY_CALL_BYTES
+    }
+
+    /// What the keys, the connections and the watch streams leave to bursts of calls.
+    fn unused_for_bursts(&self, shares: &EtcdShares) -> u64 {
+        let lasting = self.connections_bytes() + self.watch_streams_bytes();
+        self.unused_by_keys(shares).saturating_sub(lasting)
+    }
+
+    fn calls_max(&self, shares: &EtcdShares) -> u64 {
+        shares.calls + self.unused_for_bursts(shares) / 4 / MEMORY_CALL_BYTES
+    }
+
+    fn spare_entries_max(&self, shares: &EtcdShares) -> u64 {
+        let in_flight = load(&self.calls) * MEMORY_CALL_BYTES + load(&self.requests);
+        let unused = self.unused_for_bursts(shares).saturating_sub(in_flight);
+        shares.calls + unused / 2 / MEMORY_TABLE_ENTRY_BYTES
+    }
+
+    fn reclaim_stream_tables(&self) {
+        if let Some(shares) = &self.shares {
+            self.stream_tables
+                .reclaim(self.open_calls(), self.spare_entries_max(shares));
+        }
+    }
+
     /// The memory that a response may take if no other is in progress; `None` without a limit.
     fn response_max(&self) -> Option<u64> {
         let shares = self.shares.as_ref()?;
-        let clients = self.connections_bytes()
-            + self.watch_streams_bytes()
-            + load(&self.calls) * MEMORY_CALL_BYTES;
+        let clients = self.connections_and_calls_bytes();
         let free = (shares.responses_bytes + self.unused_by_keys(shares)).saturating_sub(clients);
         Some(free.max(*BUDGET_BYTES.start()))
     }
@@ -174,6 +209,7 @@ impl Memory {
         used.history.store(state.history(), Ordering::Relaxed);
         used.is_fully_compacted
             .store(is_fully_compacted, Ordering::Relaxed);
+        used.reclaim_stream_tables();
     }
 
     /// The estimated memory of the key index and the leases.
@@ -242,8 +278,8 @@ impl Memory {
     pub(crate) fn request(&self) -> Option<RequestMemory> {
         let shares = self.used.shares.as_ref()?;
         let unused = self.used.unused_by_keys(shares);
-        let borrowed =
-            unused.saturating_sub(self.used.watch_streams_bytes()) / MEMORY_REQUEST_COPIES;
+        let lent = self.used.watch_streams_bytes() + self.used.stream_tables_bytes();
+        let borrowed = unused.saturating_sub(lent) / MEMORY_REQUEST_COPIES;
         Some(RequestMemory::new(
             &self.used.requests,
             shares.requests_bytes + borrowed,
@@ -291,31 +327,14 @@ impl Memory {
     }
 
     pub(crate) fn count_watch_stream(&self) -> Counted {
-        let counted = Counted::new(&self.used.watch_streams, 1);
-        let open = load(&self.used.watch_streams);
-        self.used
-            .peak_watch_streams
-            .fetch_max(open, Ordering::Relaxed);
-        counted
+        Counted::new(&self.used.watch_streams, 1)
     }
 
-    /// Whether the watch stream that was counted last exceeds the limit. Refusals are logged at a
-    /// limited rate.
+    /// Whether the watch stream that was counted last exceeds the limit.
     pub(crate) fn refuses_watch_stream(&self) -> bool {
         let used = &self.used;
         let max = self.share(|shares| used.watch_streams_max(shares, used.connections_bytes()));
-        if load(&used.watch_streams) <= max {
-            return false;
-        }
-        let mut warned_at = used.warned_at.lock();
-        if warned_at.is_none_or(|at| at.elapsed() >= WATCH_STREAMS_WARNING_EVERY) {
-            *warned_at = Some(Instant::now());
-            tracing::warn!(
-                max,
-                "refusing new watch streams; raise the memory limit, or share streams among watches"
-            );
-        }
-        true
+        load(&used.watch_streams) > max
     }
 
     /// Changes a connection's number of watch `streams` by `change`.
@@ -341,32 +360,37 @@ impl Memory {
         self.used.watch_streams_by_connection.lock().cap(total)
     }
 
-    pub(crate) fn count_slots(&self) -> Counted {
-        Counted::new(&self.used.slots, 0)
+    /// Charges a connection for one more entry in its [table of streams](stream_tables).
+    pub(crate) fn add_table_entry(&self, connection: &Arc<Activity>) {
+        self.used.stream_tables.add_entry(connection);
+        self.used.reclaim_stream_tables();
     }
 
-    /// Adds one to a connection's `slots`, which stand for the memory that the HTTP/2 library keeps
-    /// until the connection closes. Returns false if the node has too many slots, and this
-    /// connection has more than its share of them.
-    pub(crate) fn add_slot(&self, slots: &mut Counted) -> bool {
-        // The charge for a watch stream already includes its slot, and the slot remains after the
-        // stream ends. So the peak number of watch streams raises the limit.
-        let max = self.share(|shares| shares.slots + load(&self.used.peak_watch_streams));
-        // Connections that opened when there were fewer keep their larger shares. Dividing only a
-        // quarter of `max` leaves a margin for those.
-        let share = max / 4 / load(&self.used.connections).max(1);
-        let total = slots.add(1);
-        total <= max || slots.amount <= share.max(SLOTS_PER_CONNECTION_MIN)
+    pub(crate) fn remove_table(&self, connection: &Arc<Activity>) {
+        self.used.stream_tables.remove(connection);
     }
 
-    /// Notes that a client was turned away, which slows down the accepting of connections.
-    pub(crate) fn note_refusal(&self) {
-        self.used.has_refused.store(true, Ordering::Relaxed);
+    /// Whether the node is close to refusing calls or closing connections.
+    pub(crate) fn is_congested(&self) -> bool {
+        let used = &self.used;
+        used.shares.as_ref().is_some_and(|shares| {
+            load(&used.calls) > used.calls_max(shares) / 2
+                || used
+                    .stream_tables
+                    .is_congested(used.open_calls(), used.spare_entries_max(shares))
+        })
     }
 
-    /// Counts a refused call until the result is dropped.
+    /// The memory that is charged to clients outside the [budget](Memory::budget).
+    pub(crate) fn client_bytes(&self) -> u64 {
+        self.used.connections_and_calls_bytes()
+            + load(&self.used.requests)
+            + load(&self.used.frames)
+    }
+
+    /// Counts a refused call until the result is dropped, and slows down the accepting of connections.
     pub(crate) fn count_refusal(&self) -> Counted {
-        self.note_refusal();
+        self.used.has_refused.store(true, Ordering::Relaxed);
         Counted::new(&self.used.refusals, 1)
     }
 
@@ -389,12 +413,15 @@ impl Memory {
         u32::try_from(self.used.shares.as_ref()?.calls).ok()
     }
 
-    pub(crate) fn has_too_many_calls(&self) -> bool {
-        load(&self.used.calls) > self.share(|shares| shares.calls)
-    }
-
-    pub(crate) fn has_too_many_waiting_reads(&self) -> bool {
-        self.budget().waiting() as u64 >= self.share(|shares| shares.waiting_reads)
+    /// Whether the call that was counted last exceeds the limit, if its connection has `own_calls`. A
+    /// connection within an equal share may exceed it a little, so that the holders are refused first.
+    pub(crate) fn refuses_call(&self, own_calls: u64) -> bool {
+        let used = &self.used;
+        let max = self.share(|shares| {
+            let is_modest = own_calls * load(&used.connections) <= shares.calls;
+            used.calls_max(shares) + if is_modest { shares.calls / 4 } else { 0 }
+        });
+        load(&used.calls) > max
     }
 
     /// The permits for reading a range outside a turn.

@@ -84,8 +84,19 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         |node| node.view().has_segments().into(),
     )?;
     gauge(
+        "standby_etcd_client_memory_bytes",
+        "Memory that is charged for connections, calls, requests and unwritten frames.",
+        |node| node.view().memory().client_bytes(),
+    )?;
+    // etcd's alerts divide by the quota, so 0 cannot stand for none.
+    let node = node.clone();
+    let quota = move || {
+        node.quota_bytes()
+            .map_or(f64::INFINITY, |bytes| bytes as f64)
+    };
+    registry.register(Box::new(PullingGauge::new(
         "etcd_server_quota_backend_bytes",
-        "The quota, or 0 if there is none.",
-        |node| node.quota_bytes().unwrap_or(0),
-    )
+        "The quota, which is infinite if there is none.",
+        Box::new(quota),
+    )?))
 }

@@ -1,16 +1,10 @@
 //! Limits client connections, so that they cannot take the files and memory that the store needs.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use standby_slots::{Slot, Slots, Source};
 
-use crate::limits::{
-    CONNECTIONS_WARNING_EVERY_MS, FILES_RESERVED, FILES_RESERVED_DIVISOR,
-    MEMORY_PER_CONNECTION_BYTES,
-};
+use crate::limits::{FILES_RESERVED, FILES_RESERVED_DIVISOR, MEMORY_PER_CONNECTION_BYTES};
+use crate::{Limit, rate_limited};
 
 /// What an interface's connections need.
 #[derive(Clone, Copy, Debug)]
@@ -51,7 +45,6 @@ pub struct ConnectionSlots {
     connections: usize,
     /// What limits the number of slots, for the warning.
     limited_by: &'static str,
-    warned: Arc<Mutex<Option<Instant>>>,
 }
 
 impl ConnectionSlots {
@@ -63,7 +56,6 @@ impl ConnectionSlots {
             slots: Slots::new(connections),
             connections,
             limited_by,
-            warned: Arc::default(),
         }
     }
 
@@ -71,22 +63,15 @@ impl ConnectionSlots {
     /// connections wait in the kernel's accept queue meanwhile.
     pub async fn acquire(&self, source: Source) -> Slot {
         if self.slots.is_full() {
-            self.warn();
-        }
-        self.slots.acquire(source).await
-    }
-
-    fn warn(&self) {
-        let mut warned = self.warned.lock();
-        let interval = Duration::from_millis(CONNECTIONS_WARNING_EVERY_MS);
-        if warned.is_none_or(|at| at.elapsed() >= interval) {
-            *warned = Some(Instant::now());
-            tracing::warn!(
+            Limit::Connections.count();
+            rate_limited!(tracing::warn!(
+                limit = Limit::Connections.label(),
                 connections = self.connections,
                 limited_by = self.limited_by,
-                "too many client connections; new ones replace those that have sent nothing, or wait"
-            );
+                "too many client connections; new ones replace idle ones, or wait"
+            ));
         }
+        self.slots.acquire(source).await
     }
 }
 

@@ -3,14 +3,15 @@
 
 pub mod budget;
 mod bypasses;
-mod client_warnings;
 mod connections;
 mod departures;
 mod interface;
 pub mod limits;
+mod log_limit;
 mod machine;
 mod memory;
 mod port;
+mod refusals;
 mod replication;
 pub mod request_log;
 mod site_secrets;
@@ -19,13 +20,13 @@ pub mod units;
 mod writer;
 
 pub use bypasses::{Bypasses, KnownRelay};
-pub use client_warnings::ClientWarnings;
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::Departures;
 pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
     OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
+pub use log_limit::LogLimit;
 pub use machine::{
     Conversion, Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine,
 };
@@ -34,6 +35,7 @@ pub use port::{
     ListenAddress, Listener, Port, Stream, detect_dead_peer, limit_unacknowledged, limit_unsent,
     listen,
 };
+pub use refusals::Limit;
 pub use replication::{
     LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_MAX, LevelError, LevelFuture, MemberInfo,
     Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,

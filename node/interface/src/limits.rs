@@ -11,12 +11,13 @@ pub const FILES_RESERVED: u64 = 2_048;
 pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVISOR / 4;
 /// One client connection is allowed for each this much of the memory limit.
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
-/// Minimum interval between warnings that all connection slots are taken.
-pub const CONNECTIONS_WARNING_EVERY_MS: u64 = 60_000;
-/// The period in which a warning about one host's clients is not repeated.
-pub const CLIENT_WARNINGS_WINDOW: Duration = Duration::from_secs(10);
-/// The most warnings about clients in that period.
-pub const CLIENT_WARNINGS_MAX: usize = 16;
+/// The period in which a log line that a client causes is not repeated for the same subject.
+pub const LOG_WINDOW: Duration = Duration::from_secs(10);
+/// The most such lines of one kind in that period.
+pub const LOG_WINDOW_LINES: usize = 16;
+/// Timeout for a client's TLS handshake, and again for its first bytes. It outlasts the 20 s after
+/// which gRPC clients give up. When slots are short, such a connection is evicted sooner.
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Silence at a port with TLS that suggests a client which waits for a plaintext greeting.
 pub const TLS_SILENCE: Duration = Duration::from_secs(2);
 /// How long a change to a Service usually takes to reach every host, with a margin.

@@ -13,6 +13,6 @@ mod version_1;
 pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};
 pub use provider::provider;
-pub use remedy::handshake_remedy;
+pub use remedy::{handshake_remedy, log_failed_handshake};
 pub use trust::{Guarded, Trust};
 pub use verifier::{CONTROL_IDENTITIES, ClientVerifier, NODE_IDENTITY};

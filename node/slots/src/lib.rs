@@ -4,11 +4,13 @@
 //! calls [`Slot::identify`], usually after a client certificate or a first request. When every slot is
 //! taken, a new connection evicts the oldest unidentified one of the address that has most of them. So a
 //! client that leaks connections displaces only its own, and identified connections are never closed.
+//! Between two requests, a port can make a connection unidentified again with [`Slot::set_idle`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -35,7 +37,8 @@ pub struct Slots {
 pub struct Slot {
     unidentified: Arc<Mutex<Unidentified>>,
     source: Source,
-    serial: u64,
+    /// Its key in `unidentified`, which changes only under that lock.
+    serial: AtomicU64,
     eviction: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
@@ -49,7 +52,7 @@ struct Unidentified {
 
 #[derive(Debug)]
 struct Candidate {
-    accepted_at: Instant,
+    idle_since: Instant,
     eviction: CancellationToken,
 }
 
@@ -104,13 +107,13 @@ impl Slots {
     fn register(&self, source: Source, permit: OwnedSemaphorePermit) -> Slot {
         let eviction = CancellationToken::new();
         let candidate = Candidate {
-            accepted_at: Instant::now(),
+            idle_since: Instant::now(),
             eviction: eviction.clone(),
         };
         Slot {
             unidentified: Arc::clone(&self.unidentified),
             source,
-            serial: self.unidentified.lock().insert(source, candidate),
+            serial: self.unidentified.lock().insert(source, candidate).into(),
             eviction,
             _permit: permit,
         }
@@ -120,7 +123,19 @@ impl Slots {
 impl Slot {
     /// Exempts the connection from eviction.
     pub fn identify(&self) {
-        self.unidentified.lock().remove(self.source, self.serial);
+        let mut unidentified = self.unidentified.lock();
+        unidentified.remove(self.source, self.serial.load(Ordering::Relaxed));
+    }
+
+    /// Allows the connection's eviction again, as if it had just been accepted.
+    pub fn set_idle(&self) {
+        let candidate = Candidate {
+            idle_since: Instant::now(),
+            eviction: self.eviction(),
+        };
+        let mut unidentified = self.unidentified.lock();
+        let serial = unidentified.insert(self.source, candidate);
+        unidentified.remove(self.source, self.serial.swap(serial, Ordering::Relaxed));
     }
 
     /// The token that is canceled when the connection must close. A new connection then waits for
@@ -133,7 +148,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.unidentified.lock().remove(self.source, self.serial);
+        self.identify();
     }
 }
 
@@ -165,7 +180,7 @@ impl Unidentified {
         let sources = self.by_source.iter();
         let (&source, of_source) = sources.max_by_key(|(_, of_source)| rank(of_source))?;
         let (&serial, oldest) = of_source.first_key_value()?;
-        let remaining = EVICTION_AGE_MIN.saturating_sub(oldest.accepted_at.elapsed());
+        let remaining = EVICTION_AGE_MIN.saturating_sub(oldest.idle_since.elapsed());
         if !remaining.is_zero() {
             return Some(remaining);
         }

@@ -59,3 +59,18 @@ async fn identified_connections_keep_their_slots() {
     drop(slots.try_acquire(KUBELET).await.unwrap());
     assert!(slots.unidentified.lock().by_source.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_connection_that_has_been_idle_longest_is_evicted_and_a_busy_one_never() {
+    let slots = Slots::new(3);
+    let busy = slots.acquire(SCRAPER).await;
+    let recent = slots.acquire(SCRAPER).await;
+    let longest = slots.acquire(SCRAPER).await;
+    for slot in [&busy, &recent, &longest, &recent] {
+        slot.set_idle();
+    }
+    busy.identify();
+    tokio::spawn(async move { longest.eviction().cancelled().await });
+    assert!(slots.try_acquire(KUBELET).await.is_some());
+    assert!(!busy.eviction().is_cancelled() && !recent.eviction().is_cancelled());
+}

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_control::OPERATOR_IDENTITY;
-use standby_interface::{Slot, Slots};
+use standby_interface::{Slot, Slots, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -96,7 +96,7 @@ pub async fn serve(
         let (stream, address) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a control connection");
+                rate_limited!(tracing::warn!(%error, "cannot accept a control connection"));
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
@@ -143,11 +143,16 @@ async fn serve_one(
 
 async fn run_session(slots: &Semaphore, session: impl Future<Output = Result<(), CloseReason>>) {
     let Ok(_slot) = slots.try_acquire() else {
-        return tracing::warn!(limit = CONTROL_SESSIONS_MAX, "too many control connections");
+        return rate_limited!(tracing::warn!(
+            limit = CONTROL_SESSIONS_MAX,
+            "too many control connections"
+        ));
     };
     match session.await {
         Ok(()) => tracing::debug!("the operator disconnected"),
-        Err(error) => tracing::info!(%error, "closed a control session"),
+        Err(error) => {
+            rate_limited!(per error.to_string(), tracing::info!(%error, "closed a control session"));
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Slot, Slots};
+use standby_interface::{Slot, Slots, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -32,7 +32,7 @@ pub async fn run<O: Send + 'static, A: Accept>(
         let stream = match accepted {
             Ok(stream) => stream,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a peer connection");
+                rate_limited!(tracing::warn!(%error, "cannot accept a peer connection"));
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 continue;
             }
@@ -90,7 +90,10 @@ async fn serve<O, S>(
 
 async fn run_in_slot(slots: &Semaphore, connection: impl Future<Output = ()>) {
     let Ok(_slot) = slots.try_acquire() else {
-        return tracing::warn!(limit = PEER_CONNECTIONS_MAX, "too many peer connections");
+        return rate_limited!(tracing::warn!(
+            limit = PEER_CONNECTIONS_MAX,
+            "too many peer connections"
+        ));
     };
     connection.await;
 }

@@ -10,7 +10,7 @@ use standby_core::forward::origin;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_interface::{
     LevelFuture, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
-    StatusInfo,
+    StatusInfo, rate_limited,
 };
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
@@ -187,7 +187,10 @@ impl<O: Send + 'static> NodeReplication<O> {
         if !view.synchronous.iter().any(|node| node.name == name) {
             return Err(ReplicationError::NotSynchronous { name });
         }
-        tracing::info!(to = name, "a client requested a switchover");
+        rate_limited!(
+            per & name,
+            tracing::info!(to = name, "a client requested a switchover")
+        );
         let request = SwitchoverRequest::make(&self.shared, view.epoch, name.clone());
         self.send(Command::Notification(Notification::ReportNow))?;
         let mut role = self.role.clone();

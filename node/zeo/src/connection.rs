@@ -28,7 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use standby_diagnosis::top::Source;
-use standby_interface::{Slot, Stream};
+use standby_interface::{Limit, Slot, Stream};
 use standby_zeo_protocol::{Call, Dict, Encode, Message, Tid, Value};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -115,6 +115,7 @@ pub(crate) async fn serve(
     };
     slot.identify();
     let Ok(_client) = Arc::clone(&shared.connection_slots).try_acquire_owned() else {
+        Limit::Connections.record(peer.parse().ok());
         return shared.metrics.refused_connections.inc();
     };
     let id = shared.new_client_id();

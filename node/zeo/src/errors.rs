@@ -5,7 +5,7 @@ use std::fmt::Display;
 use standby_core::texts::zeo::{
     CONFLICT_ERROR, POS_KEY_ERROR, READ_ONLY_ERROR, STORAGE_ERROR, TRANSACTION_ERROR, TYPE_ERROR,
 };
-use standby_interface::ReplicationError;
+use standby_interface::{Limit, ReplicationError, rate_limited};
 use standby_zeo_protocol::{Exception, Oid, Value};
 use standby_zeo_store::StoreError;
 
@@ -33,13 +33,18 @@ impl From<Exception> for Failure {
 
 impl From<StoreError> for Failure {
     fn from(error: StoreError) -> Self {
-        tracing::error!(%error, "cannot read the object store");
+        rate_limited!(per error.to_string(), tracing::error!(%error, "cannot read the object store"));
         Self::Raise(storage_error(error))
     }
 }
 
 impl From<ReplicationError> for Failure {
     fn from(error: ReplicationError) -> Self {
+        match error {
+            ReplicationError::TooLarge { .. } => Limit::RequestSize.record(None),
+            ReplicationError::Overloaded => Limit::Proposals.record(None),
+            _ => {}
+        }
         match error {
             ReplicationError::DiskFull { .. } | ReplicationError::TooLarge { .. } => {
                 Self::Raise(transaction_error(error))

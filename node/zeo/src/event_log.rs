@@ -6,6 +6,9 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use jiff::Timestamp;
+use standby_interface::{LogLimit, rate_limited};
+
+use crate::limits::EVENT_LINES_MAX;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Severity {
@@ -17,6 +20,8 @@ pub(crate) enum Severity {
 #[derive(Debug)]
 pub(crate) struct EventLog {
     file: Option<File>,
+    /// One for each severity. They do not apply to the file, which is as complete as that of `runzeo`.
+    rate_limits: [LogLimit; 3],
 }
 
 impl EventLog {
@@ -24,33 +29,32 @@ impl EventLog {
         let open = |path| File::options().create(true).append(true).open(path);
         Ok(Self {
             file: path.map(open).transpose()?,
+            rate_limits: std::array::from_fn(|_| LogLimit::new(EVENT_LINES_MAX)),
         })
     }
 
     pub(crate) fn write(&self, severity: Severity, client: &str, message: impl Display) {
         // Messages quote client input, which must not start a line of its own.
         let message = message.to_string().replace(char::is_control, " ");
-        let level = match severity {
-            Severity::Info => {
-                tracing::info!(client, "{message}");
-                "INFO"
+        if self.rate_limits[severity as usize].admits((client, &message)) {
+            match severity {
+                Severity::Info => tracing::info!(client, "{message}"),
+                Severity::Warning => tracing::warn!(client, "{message}"),
+                Severity::Critical => tracing::error!(client, "{message}"),
             }
-            Severity::Warning => {
-                tracing::warn!(client, "{message}");
-                "WARNING"
-            }
-            Severity::Critical => {
-                tracing::error!(client, "{message}");
-                "CRITICAL"
-            }
-        };
+        }
         let Some(mut file) = self.file.as_ref() else {
             return;
+        };
+        let level = match severity {
+            Severity::Info => "INFO",
+            Severity::Warning => "WARNING",
+            Severity::Critical => "CRITICAL",
         };
         let time = Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S");
         let entry = format!("------\n{time} {level} ZEO.StorageServer ({client}) {message}\n");
         if let Err(error) = file.write_all(entry.as_bytes()) {
-            tracing::warn!(%error, "cannot write to --zeo-log-file");
+            rate_limited!(tracing::warn!(%error, "cannot write to --zeo-log-file"));
         }
     }
 }

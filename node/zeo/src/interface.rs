@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use standby_interface::tls::Trust;
 use standby_interface::{
-    ClientWarnings, ConnectionLimits, ConnectionSlots, Interface, MachineError, ServeError,
-    ServeParts, StateDir, TlsSource, warn_if_exposed,
+    ConnectionLimits, ConnectionSlots, Interface, MachineError, ServeError, ServeParts, StateDir,
+    TlsSource, warn_if_exposed,
 };
 use standby_store::disk::disk_space;
 use standby_store::engine::FjallOptions;
@@ -120,7 +120,6 @@ impl Interface for Zeo {
             files_each: FILES_PER_CONNECTION,
             memory_limit: self.options.memory_limit,
         });
-        let warnings = ClientWarnings::default();
         let acceptor = |access| Acceptor {
             server: server.clone(),
             access,
@@ -129,7 +128,6 @@ impl Interface for Zeo {
             shares: self.shares,
             service_delay: parts.service_delay,
             bypasses: parts.bypasses.clone(),
-            warnings: warnings.clone(),
         };
         let writers = acceptor(Access::ReadWrite);
         let readers = acceptor(Access::ReadOnly);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use standby_interface::Limit;
 use standby_zeo_protocol::Oid;
 use standby_zeo_store::{Committed, Observer};
 use tokio::sync::Notify;
@@ -148,7 +149,9 @@ impl Observer for Invalidations {
                 mailbox.close("the client is too far behind with invalidations");
                 mailbox.commits.raise();
                 queue.commits = Vec::new();
-                queue.has_overflowed = true;
+                if !std::mem::replace(&mut queue.has_overflowed, true) {
+                    Limit::SlowClient.record(None);
+                }
                 continue;
             }
             queue.commits.extend_from_slice(commits);

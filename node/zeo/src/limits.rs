@@ -23,6 +23,8 @@ pub const METADATA_BYTES_MAX: usize = 65_535;
 pub const UNDOS_MAX: usize = 10_000;
 /// Oids returned by one `new_oids` call.
 pub const OIDS_PER_CALL_MAX: u64 = 100;
+/// The most lines of one severity about clients in a window of the log's rate limit.
+pub const EVENT_LINES_MAX: usize = 100;
 /// The length of a client's label in the log.
 pub const LABEL_CHARS_MAX: usize = 200;
 
@@ -82,19 +84,15 @@ pub const BATCH_ITEMS: usize = 1024;
 /// Requests above this size take their memory from a pool of their own.
 pub const LARGE_MESSAGE_BYTES: usize = MIB;
 
-/// How long a client may take to answer the greeting.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Silence after an M5 greeting that suggests a client without msgpack.
 pub const HANDSHAKE_SILENCE: Duration = Duration::from_secs(5);
-/// How long a client may pause in the middle of a request for which memory is reserved.
-pub const MESSAGE_PAUSE: Duration = Duration::from_secs(30);
 /// How long a client may pause in the middle of a request while others wait for its reserved memory.
 pub const CONTENDED_PAUSE: Duration = Duration::from_secs(2);
 /// How long the last replies may take before a connection is closed for a protocol error.
 pub const LAST_REPLIES_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a client may accept no output. It holds only memory that can be taken back, so a process
-/// may be suspended for a working day.
-pub const WRITE_TIMEOUT: Duration = Duration::from_hours(12);
+/// How long a client may accept no output, or pause in a request. It holds only memory that can be
+/// taken back, so a process may be suspended for a working day.
+pub const SUSPENSION_MAX: Duration = Duration::from_hours(12);
 /// How long a reply waits for its turn and its memory.
 pub const TURN_TIMEOUT: Duration = Duration::from_mins(2);
 /// How long a read-write connection waits for a term to begin.

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use standby_interface::Limit;
 use standby_interface::budget::Budget;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
 use crate::limits::{
-    CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, MESSAGE_PAUSE, UNRESERVED_BYTES,
+    CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, SUSPENSION_MAX, UNRESERVED_BYTES,
 };
 use crate::shares::ZeoShares;
 
@@ -59,11 +60,15 @@ impl Pools {
         bytes: usize,
     ) -> Result<(), ObjectsRefused> {
         if self.shares.is_limited && bytes as u64 > self.shares.objects_alone {
+            Limit::RequestSize.record(None);
             return Err(ObjectsRefused::TooMany);
         }
         let pool_bytes = (self.objects.units as usize).saturating_mul(UNRESERVED_BYTES);
-        let fits = self.objects.try_grow(share, bytes.min(pool_bytes / 4 * 3));
-        fits.then_some(()).ok_or(ObjectsRefused::Contended)
+        if !self.objects.try_grow(share, bytes.min(pool_bytes / 4 * 3)) {
+            Limit::RequestMemory.record(None);
+            return Err(ObjectsRefused::Contended);
+        }
+        Ok(())
     }
 
     /// The pool for a request of `bytes`; `None` if it needs no reservation.
@@ -157,15 +162,16 @@ impl Pool {
     }
 
     /// Resolves when a holder that last made progress at `since` must give up its share. That is after
-    /// [`MESSAGE_PAUSE`], or after [`CONTENDED_PAUSE`] if others are waiting.
+    /// [`SUSPENSION_MAX`], or after [`CONTENDED_PAUSE`] if others are waiting.
     pub(crate) async fn expire(&self, since: Instant) {
         let mut pause = Duration::ZERO;
-        while pause < MESSAGE_PAUSE {
+        while pause < SUSPENSION_MAX {
             pause += CONTENDED_PAUSE;
             sleep_until(since + pause).await;
             if self.waiters.load(Ordering::Relaxed) > 0 {
-                return;
+                break;
             }
         }
+        Limit::SlowClient.record(None);
     }
 }

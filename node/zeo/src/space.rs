@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use standby_core::texts::DISK_TOO_FULL;
 use standby_core::texts::zeo::OUT_OF_INODES;
-use standby_interface::{ReplicationError, Writer};
+use standby_interface::{Limit, ReplicationError, Writer};
 use standby_store::disk::{Inodes, disk_space};
 use standby_zeo_protocol::Exception;
 
@@ -112,7 +112,12 @@ impl Space {
         loop {
             match self.try_claim(writer, need) {
                 Ok(Some(claim)) => return Ok(claim),
-                Err(refusal) if flushed => return Err(refusal),
+                Err(refusal) if flushed => {
+                    if matches!(refusal, Failure::Raise(_)) {
+                        Limit::Space.record(None);
+                    }
+                    return Err(refusal);
+                }
                 // Applied commands count twice until they are settled.
                 Ok(None) | Err(_) => {}
             }

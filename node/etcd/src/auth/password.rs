@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ring::hmac;
+use standby_interface::Limit;
 use tokio::sync::Semaphore;
 
 use crate::error::{AuthError, EtcdError};
@@ -74,10 +75,13 @@ impl Passwords {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, EtcdError> {
         let place = self.queue.try_acquire();
-        let _place = place.map_err(|_| EtcdError::TooManyRequests)?;
+        let _place = place.map_err(|_| EtcdError::TooManyRequests(Limit::Passwords))?;
         let worker = Arc::clone(&self.workers).acquire_owned();
         let worker = tokio::time::timeout(Duration::from_millis(PASSWORD_WAIT_MS), worker).await;
-        let worker = worker.map_err(|_| EtcdError::Timeout)?;
+        let worker = worker.map_err(|_| {
+            Limit::Passwords.record(None);
+            EtcdError::Timeout
+        })?;
         let running = tokio::task::spawn_blocking(move || {
             // The worker stays taken if the client cancels its request.
             let _worker = worker;

@@ -12,6 +12,8 @@ const FULL: usize = FRAME_BYTES[0];
 /// Bytes in frames of the largest size, each with its own allocation.
 #[derive(Clone, Default)]
 pub(crate) struct Frames {
+    /// A few bytes that precede the frames.
+    prefix: Bytes,
     full: VecDeque<Bytes>,
     last: Vec<u8>,
 }
@@ -20,13 +22,14 @@ impl Frames {
     /// Prepares for about `bytes`.
     pub(crate) fn with_capacity(bytes: usize) -> Self {
         Self {
+            prefix: Bytes::new(),
             full: VecDeque::new(),
             last: Vec::with_capacity(bytes.min(FULL)),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.full.len() * FULL + self.last.len()
+        self.prefix.len() + self.full.len() * FULL + self.last.len()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -45,10 +48,17 @@ impl Frames {
         self.last.extend_from_slice(bytes);
     }
 
+    pub(crate) fn set_prefix(&mut self, prefix: Bytes) {
+        self.prefix = prefix;
+    }
+
     /// The frames in order. None is empty.
     pub(super) fn into_parts(mut self) -> impl Iterator<Item = Bytes> {
         if !self.last.is_empty() {
             self.full.push_back(exact(self.last));
+        }
+        if !self.prefix.is_empty() {
+            self.full.push_front(self.prefix);
         }
         self.full.into_iter()
     }

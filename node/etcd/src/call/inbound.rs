@@ -1,53 +1,21 @@
 //! Bounds the memory of requests that have arrived but were not handled yet.
 
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Frame;
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, ReadBuf};
+use standby_interface::Limit;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
 
-use super::Connection;
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
 use crate::memory::{Memory, RequestMemory};
-
-/// A socket that is not read while too many refused calls wait for their answers. The HTTP/2
-/// library prefers reading to writing, so a burst on many connections would otherwise be in memory
-/// all at once.
-pub(crate) struct Throttled<R> {
-    socket: R,
-    connection: Arc<Connection>,
-}
-
-impl<R> Throttled<R> {
-    pub(crate) fn new(socket: R, connection: &Arc<Connection>) -> Self {
-        let connection = Arc::clone(connection);
-        Self { socket, connection }
-    }
-}
-
-impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<std::io::Result<()>> {
-        if self.connection.must_yield() {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Pin::new(&mut self.socket).poll_read(context, buffer)
-    }
-}
 
 /// The part of a request stream that has arrived, and that the service has not read.
 struct Backlog {
@@ -136,7 +104,7 @@ impl Backlog {
         if !self.memory.grow(needed.saturating_sub(self.memory.bytes())) {
             self.memory.clear();
             self.bytes = BytesMut::new();
-            return Err(EtcdError::TooManyRequests.into());
+            return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
         }
         self.bytes.extend_from_slice(data);
         Ok(())

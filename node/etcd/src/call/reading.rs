@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use standby_interface::Limit;
 use standby_interface::budget::{Reservation, Turn};
 use tokio::time::timeout;
 
@@ -84,7 +85,7 @@ impl Call {
         }
         let mut needed_bytes = 2 * self.memory().frame_bytes() as u64;
         loop {
-            let (turn, memory) = self.first_turn(needed_bytes).await?;
+            let (turn, memory) = self.turn(needed_bytes).await?;
             let mut allowance = Allowance::up_to(max_bytes).within(memory, 0);
             if let Attempt::Finished(result) = run_blocking(|| allowance.attempt(&mut work)) {
                 if let Some(memory) = allowance.take_reservation()
@@ -99,23 +100,14 @@ impl Call {
         }
     }
 
-    /// Like [`Call::turn`], for a read that has done no work yet and can still be refused. That
-    /// happens if too many reads are waiting, unless it is the only waiting read of its connection.
-    pub(crate) async fn first_turn(&self, bytes: u64) -> Result<(Turn, Reservation), EtcdError> {
-        let connection = &self.shared.connection;
-        let _waiting = connection.count_waiting_read();
-        let is_alone = connection.waiting_reads() == 1;
-        if !is_alone && self.memory().has_too_many_waiting_reads() {
-            return Err(EtcdError::TooManyRequests);
-        }
-        self.turn(bytes).await
-    }
-
     /// Waits for a turn, and for `bytes` of the budget.
     pub(crate) async fn turn(&self, bytes: u64) -> Result<(Turn, Reservation), EtcdError> {
         let limit = Duration::from_millis(TURN_WAIT_MS);
         let granted = timeout(limit, self.client().turn(bytes)).await;
-        granted.map_err(|_| EtcdError::Timeout)
+        granted.map_err(|_| {
+            Limit::ResponseMemory.record(None);
+            EtcdError::Timeout
+        })
     }
 
     /// Ends the turn that [`Call::read`] took, and keeps its memory. A call must do this before it

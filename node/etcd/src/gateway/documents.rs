@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Frame};
+use standby_interface::Limit;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -58,7 +59,7 @@ impl Documents {
                 return Err(self.limits.exceeded_by(size as u64 + unread));
             }
             if (memory.as_mut()).is_some_and(|memory| !memory.grow(part.len() as u64)) {
-                return Err(EtcdError::TooManyRequests.into());
+                return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
             }
             joined.extend_from_slice(&part);
             if end.is_some() {

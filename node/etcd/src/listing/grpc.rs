@@ -1,4 +1,5 @@
-//! The gRPC encoding of a listing. It is the same, byte for byte, as that of the whole message.
+//! The gRPC encoding of a listing. It is the same, byte for byte, as that of the whole message,
+//! except for `RangeStream`.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use prost::encoding::{WireType, encode_key, encode_varint};
 use tonic::{Response, Status};
 
 use super::{Encoding, ListingBody};
-use crate::call::Frames;
+use crate::call::{Frames, Pieces};
 use crate::error::EtcdError;
 use crate::limits::LISTING_BYTES_MAX;
 use crate::pb::etcdserverpb::{
@@ -22,7 +23,7 @@ use crate::state::{Listing, Section};
 const KVS_FIELD: u32 = 2;
 /// The field number of `TxnResponse.responses`.
 const RESPONSES_FIELD: u32 = 3;
-/// The field number of `ResponseOp.response_range`.
+/// The field number of `ResponseOp.response_range` and of `RangeStreamResponse.range_response`.
 const RESPONSE_RANGE_FIELD: u32 = 1;
 
 /// The size of a one-byte tag and the longest varint.
@@ -37,6 +38,17 @@ pub(crate) fn range_response(
     let fields = RangeFields::of(section, header);
     let joints = vec![fields.before_kvs, fields.after_kvs];
     respond(outline(section, header), listing, joints)
+}
+
+/// Like [`range_response`], for `RangeStream`. The last message has the header, `more` and `count`.
+pub(crate) fn stream_response(listing: Listing, header: ResponseHeader) -> Response<RangeResponse> {
+    let section = &listing.sections()[0];
+    let fields = RangeFields::of(section, header);
+    let encoding = Grpc {
+        joints: vec![Vec::new(), [fields.before_kvs, fields.after_kvs].concat()],
+        is_stream: true,
+    };
+    attach(outline(section, header), listing, encoding)
 }
 
 /// The response to a transaction whose `listing` is measured.
@@ -107,18 +119,13 @@ fn outline(section: &Section, header: ResponseHeader) -> RangeResponse {
     }
 }
 
-/// Attaches the listing to its outline. Without any key, the outline is the whole response.
+/// The response that has the whole listing in one message.
 fn respond<M>(
     outline: M,
     listing: Listing,
     mut joints: Vec<Vec<u8>>,
 ) -> Result<Response<M>, EtcdError> {
-    let mut response = Response::new(outline);
-    let kvs_bytes = listing.kvs_bytes();
-    if kvs_bytes == 0 {
-        return Ok(response);
-    }
-    let message_bytes = kvs_bytes + joints.iter().map(Vec::len).sum::<usize>();
+    let message_bytes = listing.kvs_bytes() + joints.iter().map(Vec::len).sum::<usize>();
     let length = match u32::try_from(message_bytes) {
         Ok(length) if message_bytes <= LISTING_BYTES_MAX => length,
         _ => return Err(EtcdError::ListingTooLarge),
@@ -127,12 +134,24 @@ fn respond<M>(
     let mut prefix = vec![0];
     prefix.put_u32(length);
     joints[0].splice(..0, prefix);
-    response.extensions_mut().insert(ListingBody {
-        listing: Arc::new(listing),
-        encoding: Arc::new(Grpc { joints }),
-        first_window: None,
-    });
-    Ok(response)
+    let encoding = Grpc {
+        joints,
+        is_stream: false,
+    };
+    Ok(attach(outline, listing, encoding))
+}
+
+/// Attaches the listing to its outline. Without any key, the outline is the whole response.
+fn attach<M>(outline: M, listing: Listing, encoding: Grpc) -> Response<M> {
+    let mut response = Response::new(outline);
+    if listing.kvs_bytes() > 0 {
+        response.extensions_mut().insert(ListingBody {
+            listing: Arc::new(listing),
+            encoding: Arc::new(encoding),
+            first_window: None,
+        });
+    }
+    response
 }
 
 /// Appends the tag and the length of a nested message.
@@ -143,6 +162,8 @@ fn begin_field(number: u32, bytes: usize, out: &mut impl BufMut) {
 
 struct Grpc {
     joints: Vec<Vec<u8>>,
+    /// Whether each window is a `RangeStreamResponse`.
+    is_stream: bool,
 }
 
 impl Encoding for Grpc {
@@ -158,6 +179,15 @@ impl Encoding for Grpc {
         out.extend_from_slice(&start[..used]);
         out.extend_from_slice(record);
         Ok(())
+    }
+
+    fn finish_window(&self, window: &mut Frames) {
+        if self.is_stream {
+            let mut field_start = Vec::new();
+            begin_field(RESPONSE_RANGE_FIELD, window.len(), &mut field_start);
+            let prefix = Pieces::frame(&(), field_start.len() + window.len());
+            window.set_prefix([&prefix[..], &field_start].concat().into());
+        }
     }
 
     fn trailers(&self) -> Option<HeaderMap> {

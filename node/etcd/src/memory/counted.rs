@@ -9,7 +9,7 @@ use crate::limits::{MEMORY_TINY_REQUEST_BYTES, MEMORY_UNRESERVED_BYTES};
 #[derive(Debug)]
 pub(crate) struct Counted {
     total: Arc<AtomicU64>,
-    pub(super) amount: u64,
+    amount: u64,
 }
 
 impl Counted {
@@ -20,7 +20,7 @@ impl Counted {
     }
 
     /// Raises the amount, and returns the new total.
-    pub(super) fn add(&mut self, amount: u64) -> u64 {
+    fn add(&mut self, amount: u64) -> u64 {
         self.amount += amount;
         self.total.fetch_add(amount, Ordering::Relaxed) + amount
     }

@@ -2,16 +2,15 @@
 //!
 //! The shares are upper bounds, and add up to more than the limit: no workload fills the keys, every
 //! pool and every count of clients at once. The tests state by how much. What the keys leave unused
-//! is lent to responses, requests and watch streams (see [`super::Memory`]).
+//! is lent to the clients (see [`super::Memory`]).
 
 use standby_interface::limits::MEMORY_MIN_BYTES;
 
 use crate::limits::{
     MEMORY_BLOCK_CACHE_MAX_BYTES, MEMORY_CACHE_DIVISOR, MEMORY_FRAMES_DIVISOR,
     MEMORY_MEMTABLE_DIVISOR, MEMORY_OVERDRAFT_DIVISOR, MEMORY_PER_CALL_BYTES,
-    MEMORY_PER_SLOT_BYTES, MEMORY_PER_WAITING_READ_BYTES, MEMORY_PER_WATCHER_BYTES,
-    MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES, MEMORY_RESERVE_DIVISOR,
-    MEMORY_RESPONSES_RESERVE_DIVISOR, RECORD_CACHE_BYTES,
+    MEMORY_PER_WATCHER_BYTES, MEMORY_REQUESTS_DIVISOR, MEMORY_RESERVE_BYTES,
+    MEMORY_RESERVE_DIVISOR, MEMORY_RESPONSES_RESERVE_DIVISOR, RECORD_CACHE_BYTES,
 };
 
 /// The shares of one memory limit. Those of connections and of replication are the same for ZEO,
@@ -35,11 +34,8 @@ pub(super) struct EtcdShares {
     pub frames_bytes: u64,
     /// Watch streams and connections together.
     pub watch_streams_bytes: u64,
-    /// Concurrent calls other than watch streams.
+    /// Concurrent calls other than watch streams, and as many spare entries in tables of streams.
     pub calls: u64,
-    /// The sum of the most calls that each connection has had at once.
-    pub slots: u64,
-    pub waiting_reads: u64,
     pub watchers: u64,
 }
 
@@ -69,8 +65,6 @@ impl EtcdShares {
             frames_bytes: limit / MEMORY_FRAMES_DIVISOR,
             watch_streams_bytes: reserve / 4,
             calls: limit / MEMORY_PER_CALL_BYTES,
-            slots: limit / MEMORY_PER_SLOT_BYTES,
-            waiting_reads: limit / MEMORY_PER_WAITING_READ_BYTES,
             watchers: limit / MEMORY_PER_WATCHER_BYTES,
         }
     }

@@ -19,6 +19,7 @@ use tonic::{Code, Status};
 use tower::Service;
 
 use crate::call;
+use crate::listing::ListingBody;
 
 const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
@@ -93,6 +94,11 @@ struct Method {
 impl Method {
     fn is_unary(&self) -> bool {
         self.labels[0] == UNARY
+    }
+
+    /// Whether its calls wait for other clients. Their durations would fire etcd's alert for slow requests.
+    fn waits_by_design(&self) -> bool {
+        matches!(self.labels[2], "Lock" | "Campaign")
     }
 }
 
@@ -206,7 +212,9 @@ impl Drop for Call {
             method.all_handled.with_label_values(&labels).inc();
         }
         let duration = method.is_unary().then(|| self.started.elapsed());
-        if let Some(seconds) = duration.map(|duration| duration.as_secs_f64()) {
+        if let Some(seconds) = duration.map(|duration| duration.as_secs_f64())
+            && !method.waits_by_design()
+        {
             let create = || method.all_durations.with_label_values(&method.labels);
             method.duration.get_or_init(create).observe(seconds);
         }
@@ -250,6 +258,8 @@ where
         match code_in(response.headers()) {
             Some(code) => call.end(code),
             None if call.method.is_unary() => call.end(Code::Ok),
+            // The listing replaces this body, which is then never read.
+            None if response.extensions().get::<ListingBody>().is_some() => call.end(Code::Ok),
             None => {
                 let call = Some(call);
                 let response = response.map(|inner| Body::new(Measuring { inner, call }));

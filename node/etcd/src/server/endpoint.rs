@@ -9,21 +9,18 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
 use socket2::{SockRef, TcpKeepalive};
-use standby_interface::limits::TLS_BUFFER_BYTES;
+use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
 use standby_interface::tls::{Expected, TLS_HANDSHAKE, Trust};
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::Peer;
 use super::handshakes::Handshakes;
 use super::tls_buffer::GrowingTlsBuffer;
-use crate::limits::{
-    CLIENT_HANDSHAKE_MS, CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX,
-    HANDSHAKE_WAIT_MS,
-};
+use crate::limits::{CLIENT_KEEPALIVE_INTERVAL_MS, CLIENT_KEEPALIVE_MS, CLIENT_KEEPALIVES_MAX};
 use crate::memory::Memory;
 
 /// Tells who has a verified certificate chain.
@@ -98,15 +95,14 @@ impl Endpoint {
 }
 
 impl EndpointTls {
-    /// Performs the handshake in its turn among `handshakes`.
+    /// Performs the handshake as one of `handshakes`.
     pub(super) async fn handshake(
         &self,
         mut stream: Box<dyn Stream>,
         handshakes: &Handshakes,
         memory: &Memory,
     ) -> io::Result<Established> {
-        let time_limit = Duration::from_millis(CLIENT_HANDSHAKE_MS);
-        let deadline = Instant::now() + time_limit;
+        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         if self.allows_plaintext {
             let first = timeout_at(deadline, stream.read_u8()).await??;
             let (reader, writer) = tokio::io::split(stream);
@@ -117,12 +113,11 @@ impl EndpointTls {
         }
         let limit =
             |tls: &mut rustls::ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
-        // A connection that sends nothing takes no turn.
+        // A connection that sends nothing takes no permit.
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = timeout_at(deadline, hello).await??;
-        let turn = timeout(Duration::from_millis(HANDSHAKE_WAIT_MS), handshakes.turn()).await?;
-        let accept = hello.into_stream_with((self.config)(), limit);
-        let stream = timeout(time_limit, turn.run(accept)).await??;
+        let accept = async { hello.into_stream_with((self.config)(), limit).await };
+        let stream = timeout_at(deadline, handshakes.run(accept)).await??;
         let (_, session) = stream.get_ref();
         let server_name = session.server_name().map(str::to_owned);
         let chain = session.peer_certificates().map(<[_]>::to_vec);

@@ -12,6 +12,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, header};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use standby_core::texts::etcd::LARGER_THAN;
+use standby_interface::Limit;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -108,6 +109,7 @@ fn decompress(message: &[u8], max_bytes: usize) -> Result<Bytes, Status> {
         Status::internal(format!("grpc: failed to decompress the message: {error}"))
     })?;
     if length > max_bytes {
+        Limit::RequestSize.record(None);
         return Err(Status::resource_exhausted(format!(
             "grpc: received message after decompression {LARGER_THAN} max {max_bytes}"
         )));

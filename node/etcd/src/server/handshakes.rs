@@ -1,89 +1,40 @@
-//! Limits how many TLS handshakes are in progress.
+//! Keeps a crowd of TLS handshakes from delaying requests.
 //!
-//! After a failover, thousands of clients connect at once. If all their handshakes shared the CPU,
-//! most would time out unfinished, their clients would start over, and requests would wait behind
-//! them. So each handshake takes a turn. The newest client goes first, because one that has waited
-//! long may have given up.
+//! After a failover, thousands of clients connect at once. If all their handshakes were ready to run,
+//! every request would wait behind them. So a handshake needs a permit to answer its client's hello.
+//! It holds none while it waits for the client, and needs none to finish.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::task::Poll;
 
-use parking_lot::Mutex;
-use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::sync::Semaphore;
 
-use crate::limits::{HANDSHAKE_TURN_MS, HANDSHAKES_MAX};
+use crate::limits::HANDSHAKES_MAX;
 
-/// The handshakes of a node's client ports. Clones share the limit.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Handshakes(Arc<Mutex<Turns>>);
+/// The handshakes of a node's client ports. Clones share the limit. Each waiter holds a connection
+/// slot, which bounds their number.
+#[derive(Clone, Debug)]
+pub(super) struct Handshakes(Arc<Semaphore>);
 
-#[derive(Debug, Default)]
-struct Turns {
-    taken: usize,
-    /// The oldest is in front. Each holds a connection slot, which bounds their number.
-    waiting: VecDeque<oneshot::Sender<Turn>>,
+impl Default for Handshakes {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(HANDSHAKES_MAX)))
+    }
 }
-
-/// The permission for one handshake. It passes to the next client when it is dropped.
-#[derive(Debug)]
-pub(super) struct Turn(Option<Handshakes>);
 
 impl Handshakes {
-    /// Waits for a turn. The caller applies the timeout.
-    pub(super) async fn turn(&self) -> Turn {
-        let turn = {
-            let mut turns = self.0.lock();
-            if turns.taken < HANDSHAKES_MAX {
-                turns.taken += 1;
-                return Turn(Some(self.clone()));
-            }
-            while turns
-                .waiting
-                .front()
-                .is_some_and(oneshot::Sender::is_closed)
-            {
-                turns.waiting.pop_front();
-            }
-            let (sender, turn) = oneshot::channel();
-            turns.waiting.push_back(sender);
-            turn
-        };
-        turn.await
-            .expect("a waiter stays queued until it gets a turn")
-    }
-
-    /// Takes the newest waiter, or frees a turn if there is none.
-    fn next_waiter(&self) -> Option<oneshot::Sender<Turn>> {
-        let mut turns = self.0.lock();
-        let next = turns.waiting.pop_back();
-        turns.taken -= usize::from(next.is_none());
-        next
-    }
-}
-
-impl Turn {
-    /// Runs `handshake`. One whose client stalls loses the turn, but may still finish.
-    pub(super) async fn run<F: Future>(self, handshake: F) -> F::Output {
+    /// Runs `handshake`, with a permit until it first waits. The caller applies the timeout.
+    pub(super) async fn run<F: Future>(&self, handshake: F) -> F::Output {
         let mut handshake = pin!(handshake);
-        let in_turn = timeout(Duration::from_millis(HANDSHAKE_TURN_MS), &mut handshake).await;
-        drop(self);
-        match in_turn {
-            Ok(output) => output,
-            Err(_) => handshake.await,
-        }
-    }
-}
-
-impl Drop for Turn {
-    fn drop(&mut self) {
-        while let Some(waiter) = self.0.as_ref().and_then(Handshakes::next_waiter) {
-            // A waiter that has given up returns the turn.
-            if let Err(mut returned) = waiter.send(Self(self.0.take())) {
-                self.0 = returned.0.take();
-            }
+        let permit = self.0.acquire().await;
+        // The tasks that are ready go first. Without this, no permit would ever be contended.
+        tokio::task::yield_now().await;
+        let first_step = futures::poll!(&mut handshake);
+        drop(permit);
+        match first_step {
+            Poll::Ready(output) => output,
+            Poll::Pending => handshake.await,
         }
     }
 }

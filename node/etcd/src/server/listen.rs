@@ -5,10 +5,9 @@
 
 use std::convert::Infallible;
 use std::future::ready;
-use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::future::Either;
 use futures::stream::FuturesUnordered;
@@ -17,13 +16,10 @@ use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use parking_lot::Mutex;
-use rustls::CertificateError;
 use standby_diagnosis::top::Top;
-use standby_interface::tls::{handshake_remedy, warn_of_mismatch};
+use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ClientWarnings, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot,
-    Stream,
+    Bypasses, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream, rate_limited,
 };
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -43,17 +39,15 @@ use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
 use crate::limits::{
-    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, BYPASS_GRACE_MS, CLIENT_CONNECTIONS_MAX, CLOSE_GRACE_MS,
+    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLOSE_GRACE_MS, FRAME_BYTES,
     H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
-    H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES, HANDSHAKE_WARNING_EVERY_MS,
+    H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES,
 };
 use crate::listing::ListingBody;
 use crate::memory::Memory;
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
-
-const ABORTED: &str = "closed the connection of a client that reads too slowly or has too many calls; memory is short";
 
 /// Manages the client port's connections. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -64,9 +58,6 @@ pub struct ClientServer {
     memory: Memory,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
-    /// When a failed handshake was last logged as a warning.
-    warned: Arc<Mutex<Option<Instant>>>,
-    warnings: ClientWarnings,
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
     pub(super) departures: Departures,
@@ -90,8 +81,6 @@ impl ClientServer {
             handshakes: Handshakes::default(),
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
-            warned: Arc::default(),
-            warnings: ClientWarnings::default(),
             departures: Departures::default(),
             bypasses: Bypasses::default(),
             top: Top::default(),
@@ -146,38 +135,16 @@ impl ClientServer {
         match endpoint.accept().await {
             Ok((mut stream, address)) => {
                 if let Some(expected) = endpoint.expected() {
-                    stream = warn_of_mismatch(stream, expected, address, &self.warnings);
+                    stream = warn_of_mismatch(stream, expected, address);
                 }
                 let source = address.as_ref().map(SocketAddr::ip);
                 Some((stream, address, self.slots.acquire(source).await))
             }
             Err(error) => {
-                tracing::warn!(%error, "accepting a client connection failed");
+                rate_limited!(tracing::warn!(%error, "accepting a client connection failed"));
                 tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 None
             }
-        }
-    }
-
-    /// Logs TLS errors as warnings, at a limited rate. A probe that only connects and disconnects
-    /// causes no TLS error, and no warning.
-    fn log_failed_handshake(&self, peer: Option<SocketAddr>, error: &io::Error) {
-        let cause: Option<&rustls::Error> = error.get_ref().and_then(|inner| inner.downcast_ref());
-        let mut warned = self.warned.lock();
-        let interval = Duration::from_millis(HANDSHAKE_WARNING_EVERY_MS);
-        match cause {
-            Some(rustls::Error::InvalidCertificate(
-                CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            )) => tracing::warn!(
-                ?peer,
-                "rejected a client whose certificate has expired; it must reload the Secret"
-            ),
-            Some(cause) if warned.is_none_or(|at| at.elapsed() >= interval) => {
-                *warned = Some(Instant::now());
-                let remedy = handshake_remedy(cause);
-                tracing::warn!(?peer, %error, remedy, "rejected connection on client endpoint");
-            }
-            _ => tracing::debug!(?peer, %error, "a client's TLS handshake failed"),
         }
     }
 
@@ -196,12 +163,12 @@ impl ClientServer {
 }
 
 /// How the server ends a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Close {
     AtOnce,
     /// With a GOAWAY, after which the requests in flight may finish.
     Gracefully,
-    /// Like `Gracefully`, but watch streams end at once, because clients resume them. All other calls
-    /// end after the grace period.
+    /// Like `Gracefully`, but watch and keep-alive streams end, because clients resume them.
     WithStreams,
 }
 
@@ -229,14 +196,14 @@ impl<S: Handler> Connection<S> {
         };
         match handshake {
             Ok(established) => self.serve_http(established, generation).await,
-            Err(error) => self.server.log_failed_handshake(self.address, &error),
+            Err(error) => log_failed_handshake(self.address, &error),
         }
     }
 
     async fn serve_http(self, established: Established, generation: Generation) {
         let peer = established.peer;
         let service = self.service;
-        let slot = self.slot;
+        let slot = Arc::new(self.slot);
         if peer.is_some() {
             slot.identify();
         }
@@ -255,7 +222,12 @@ impl<S: Handler> Connection<S> {
         let source = || self.server.top.source(address);
         let io = shared.source.get_or_init(source).meter(established.stream);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
-            first_request.call_once(|| slot.identify());
+            first_request.call_once(|| {
+                slot.identify();
+                if request.version() < Version::HTTP_2 {
+                    calls.evictable_slot.get_or_init(|| Arc::downgrade(slot));
+                }
+            });
             if let Some(named) = request.uri().authority() {
                 first_authority.get_or_init(|| named.clone());
             }
@@ -280,11 +252,16 @@ impl<S: Handler> Connection<S> {
         let must_close = async {
             tokio::select! {
                 biased;
-                () = shared.aborted() => {
-                    self.server.warnings.warn(self.address, ABORTED);
+                limit = shared.activity.aborted() => {
+                    limit.record(self.address);
                     Close::AtOnce
                 }
-                () = eviction.cancelled() => Close::AtOnce,
+                () = eviction.cancelled() => match shared.evictable_slot.get() {
+                    // The end of its last response may still be unwritten.
+                    Some(_) => Close::WithStreams,
+                    None => Close::AtOnce,
+                },
+                () = shared.activity.must_reconnect.cancelled() => Close::WithStreams,
                 () = generation.closing.cancelled() => Close::Gracefully,
                 () = relay_stops => Close::Gracefully,
                 () = relay_returns => Close::WithStreams,
@@ -295,33 +272,40 @@ impl<S: Handler> Connection<S> {
         // Polling any of the signals in `must_close` takes a lock. `FuturesUnordered` polls them
         // only after one has woken it, and not for every frame of the connection.
         let mut must_close = FuturesUnordered::from_iter([must_close]);
-        let (result, ends_streams) = tokio::select! {
+        let result = tokio::select! {
             biased;
-            end = connection.as_mut() => (Some(end), false),
-            Some(close) = must_close.next() => match close {
-                Close::AtOnce => return,
-                Close::Gracefully => (None, false),
-                Close::WithStreams => (None, true),
-            },
-        };
-        // A forced close is always preceded by a graceful one.
-        let result = if result.is_none() {
-            connection.as_mut().graceful_shutdown();
-            if ends_streams {
-                shared.close_watch_streams();
+            end = connection.as_mut() => Some(end),
+            Some(close) = must_close.next() => {
+                if close == Close::AtOnce {
+                    return;
+                }
+                connection.as_mut().graceful_shutdown();
+                tokio::select! {
+                    // The GOAWAY must precede the end of the streams, or clients would resume them here.
+                    biased;
+                    end = connection.as_mut() => Some(end),
+                    () = generation.closed.cancelled() => None,
+                    () = grace_period(&shared, close, self.address) => None,
+                }
             }
-            tokio::select! {
-                end = connection.as_mut() => Some(end),
-                () = shared.aborted() => None,
-                () = generation.closed.cancelled() => None,
-                () = tokio::time::sleep(Duration::from_millis(BYPASS_GRACE_MS)), if ends_streams => None,
-            }
-        } else {
-            result
         };
         if let Some(Err(error)) = result {
             tracing::debug!(%error, "a client connection failed");
         }
+    }
+}
+
+/// Resolves when a connection that has had its GOAWAY must close.
+async fn grace_period(connection: &call::Connection, close: Close, client: Option<SocketAddr>) {
+    let drained = async {
+        if close != Close::WithStreams {
+            connection.activity.must_reconnect.cancelled().await;
+        }
+        connection.drain().await;
+    };
+    tokio::select! {
+        limit = connection.activity.aborted() => limit.record(client),
+        () = drained => {}
     }
 }
 
@@ -333,14 +317,15 @@ fn respond<S: Handler>(
     mut request: Request<Body>,
     on_reject: Arc<Notify>,
 ) -> impl Future<Output = Result<Response<Outbound>, Infallible>> + use<S> {
-    let call = Call::new(connection, call_kind(request.uri().path()));
+    let kind = call_kind(request.uri().path());
+    let call = Call::new(connection, kind);
     let is_http1 = request.version() < Version::HTTP_2;
     let refused = call.refusal();
     let response = if refused.is_none() {
         request.extensions_mut().insert(call.clone());
         Either::Left(service.clone().call(request))
     } else {
-        let mut refusal = Status::from(EtcdError::TooManyRequests).into_http();
+        let mut refusal = Status::from(EtcdError::TooManyRequests(kind.limit())).into_http();
         if !is_grpc(&request) {
             *refusal.status_mut() = http::StatusCode::TOO_MANY_REQUESTS;
         }
@@ -388,6 +373,10 @@ fn http_settings(streams_max: Option<u32>) -> Builder<TokioExecutor> {
         .max_local_error_reset_streams(None)
         .keep_alive_interval(Some(Duration::from_millis(H2_KEEPALIVE_INTERVAL_MS)))
         .keep_alive_timeout(Duration::from_millis(H2_KEEPALIVE_TIMEOUT_MS));
-    builder.http1().timer(TokioTimer::new());
+    // As in etcd, an idle connection has no timeout. It keeps its buffer, so that must be small.
+    builder
+        .http1()
+        .header_read_timeout(None)
+        .max_buf_size(FRAME_BYTES[0]);
     builder
 }

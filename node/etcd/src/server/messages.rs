@@ -4,6 +4,7 @@ use bytes::{Buf as _, Bytes};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
 use standby_core::texts::etcd::TOO_LARGE;
+use standby_interface::Limit;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -91,7 +92,7 @@ impl Messages {
                 return Ok(true);
             }
             if (memory.as_mut()).is_some_and(|memory| !memory.grow(data.len() as u64)) {
-                return Err(EtcdError::TooManyRequests.into());
+                return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
             }
             joined.extend_from_slice(&data);
         }

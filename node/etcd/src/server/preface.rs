@@ -4,12 +4,10 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
+use standby_interface::limits::HANDSHAKE_TIMEOUT;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Sleep;
-
-use crate::limits::CLIENT_FIRST_BYTES_MS;
 
 /// The HTTP/2 connection preface (RFC 9113 §3.4). Anything else is treated as HTTP/1.1.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -39,10 +37,9 @@ impl Pending {
 
 impl<IO> PrefaceTimeout<IO> {
     pub(super) fn new(io: IO) -> Self {
-        let deadline = Duration::from_millis(CLIENT_FIRST_BYTES_MS);
         let pending = Pending {
             received: 0,
-            deadline: Box::pin(tokio::time::sleep(deadline)),
+            deadline: Box::pin(tokio::time::sleep(HANDSHAKE_TIMEOUT)),
         };
         Self {
             io,

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use standby_core::texts::etcd::LARGER_THAN;
+use standby_interface::Limit;
 use tonic::Status;
 
 use super::operations::OperationCounter;
@@ -70,6 +71,7 @@ impl MessageLimits {
 }
 
 fn too_large(given: u64, max: usize) -> Status {
+    Limit::RequestSize.record(None);
     let text = format!("grpc: received message {LARGER_THAN} max ({given} vs. {max})");
     Status::resource_exhausted(text)
 }
@@ -100,7 +102,7 @@ impl Limited {
         }
         let memory = self.memory.as_mut();
         if memory.is_some_and(|memory| !memory.grow(data.len() as u64)) {
-            return Err(EtcdError::TooManyRequests.into());
+            return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
         }
         if let Some(max) = self.operations_max
             && self.operations.add(&data[taken..]) > max

@@ -1,10 +1,8 @@
 //! The KV service: validates requests, then logs writes or reads from the state.
 
-mod chunks;
 mod reads;
 mod traced;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use prost::Message;
@@ -19,19 +17,19 @@ use super::{ignore_value, validate};
 use crate::auth::{Access, Permission};
 use crate::call::{Call, Effort};
 use crate::command;
-use crate::error::{AuthError, EtcdError};
+use crate::error::EtcdError;
 use crate::limits::{SWEEP_ENTRIES_MAX, SWEEP_PAUSE_MS};
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
-    PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,
 };
 use crate::state::{
     Outcome, deleted_range, has_revision_filters, is_key_order, is_read_only, is_serializable,
     replaced_range,
 };
 
-use chunks::Chunks;
+use reads::Delivery;
 pub(crate) use traced::Traced;
 
 /// etcdserverpb.KV
@@ -74,6 +72,23 @@ impl<R: Replication<Outcome>> KvService<R> {
         Call::of(who.extensions(), self.node.view().memory())
     }
 
+    async fn read_range(
+        &self,
+        who: &Credentials,
+        request: &RangeRequest,
+        delivery: Delivery,
+    ) -> Result<Response<RangeResponse>, Status> {
+        let rule =
+            |access: Access<'_>| access.range(Permission::Read, &request.key, &request.range_end);
+        self.node.authorize(who, rule).await?;
+        self.await_readable(request.serializable).await?;
+        let header = |revision| self.node.header(revision);
+        let response =
+            reads::range(&self.call(who), self.node.view(), request, delivery, header).await?;
+        self.node.guard().check(who, rule)?;
+        Ok(response)
+    }
+
     /// Reserves the memory for a write that returns the previous versions in `range`.
     async fn reserve_previous(
         &self,
@@ -111,13 +126,10 @@ async fn respond<M: Message>(call: Option<Call>, response: M) -> Response<M> {
     Response::new(response)
 }
 
-fn may_read(access: Access<'_>, request: &RangeRequest) -> Result<(), AuthError> {
-    access.range(Permission::Read, &request.key, &request.range_end)
-}
-
 #[tonic::async_trait]
 impl<R: Replication<Outcome>> Kv for KvService<R> {
-    type RangeStreamStream = Chunks;
+    /// A small range is one message. For a large one, that is the outline of its listing.
+    type RangeStreamStream = tokio_stream::Once<Result<RangeStreamResponse, Status>>;
 
     async fn range(
         &self,
@@ -129,19 +141,13 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.check_primary()?;
         }
         validate::range(&request)?;
-        let rule = |access: Access<'_>| may_read(access, &request);
-        self.node.authorize(&who, rule).await?;
-        self.await_readable(request.serializable).await?;
-        let header = |revision| self.node.header(revision);
-        let response = reads::range(&self.call(&who), self.node.view(), &request, header).await?;
-        self.node.guard().check(&who, rule)?;
-        Ok(response)
+        self.read_range(&who, &request, Delivery::OneMessage).await
     }
 
     async fn range_stream(
         &self,
         request: Request<RangeRequest>,
-    ) -> Result<Response<Chunks>, Status> {
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
         self.node.check_leader(request.metadata())?;
         let (who, request) = Credentials::split(request);
         self.node.check_primary()?;
@@ -155,16 +161,12 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
                 "RangeStream does not support revision filters",
             ));
         }
-        let guard = Arc::clone(self.node.guard());
-        let range = request.clone();
-        let rule = move |access: Access<'_>| may_read(access, &range);
-        self.node.authorize(&who, &rule).await?;
-        self.await_readable(request.serializable).await?;
-        let call = self.call(&who);
-        let view = self.node.view().clone();
-        let recheck = move || guard.check(&who, rule).map(drop);
-        let chunks = chunks::stream(call, view, request, self.node.header(0), recheck);
-        Ok(Response::new(chunks))
+        let response = self.read_range(&who, &request, Delivery::Stream).await?;
+        Ok(response.map(|range| {
+            tokio_stream::once(Ok(RangeStreamResponse {
+                range_response: Some(range),
+            }))
+        }))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {

@@ -1,6 +1,6 @@
 //! The Lease service and the task that expires leases. All times come from the node's clock.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use futures::{FutureExt, Stream, StreamExt};
@@ -13,13 +13,14 @@ use super::guard::{Credentials, any_user};
 use super::node::{Node, outcome_mismatch};
 use super::primary_calls::Client;
 use crate::auth::{Access, Permission};
+use crate::call::Call;
 use crate::command;
 use crate::error::{AuthError, EtcdError};
 use crate::lessor::{Expired, Renewal};
 use crate::limits::{
     KEEP_ALIVE_BATCH, KEEP_ALIVE_QUEUE, LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S,
     LEASE_REVOKE_WAIT_MS, LEASE_TICK_MS, MAX_LEASE_TTL_S, MIN_LEASE_TTL_S,
-    QUOTA_LEASE_OVERHEAD_BYTES, ROLE_UPDATE_WAIT_MS, SWEEPS_PER_TICK,
+    QUOTA_LEASE_OVERHEAD_BYTES, RECONNECT_DELAY_MS, ROLE_UPDATE_WAIT_MS, SWEEPS_PER_TICK,
 };
 use crate::pb::etcdserverpb::lease_server::Lease;
 use crate::pb::etcdserverpb::{
@@ -469,12 +470,21 @@ async fn keep_alives<R: Replication<Outcome>>(
     let id_of = |request: Option<Result<LeaseKeepAliveRequest, Status>>| Some(request?.ok()?.id);
     let mut ids = Vec::new();
     let mut is_open = true;
+    let closing = Call::of(who.extensions(), node.view().memory()).streams_closing();
+    // The delay lets a stream that has just begun receive its first request.
+    let delay = |()| tokio::time::sleep(Duration::from_millis(RECONNECT_DELAY_MS));
+    let mut closing = pin!(closing.then(delay));
     let mut client = Client::new(who);
     loop {
         if ids.is_empty() {
             let request = tokio::select! {
+                biased;
                 request = requests.next(), if is_open => request,
                 () = responses.closed(), if is_open => None,
+                () = &mut closing, if is_open => {
+                    let _ = responses.send(Err(EtcdError::Stopped.into())).await;
+                    None
+                }
                 else => None,
             };
             let Some(id) = id_of(request) else { return };

@@ -5,7 +5,7 @@ mod snapshot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Replication, ReplicationError};
+use standby_interface::{Limit, Replication, ReplicationError, rate_limited};
 use standby_store::engine::Reclaimed;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
@@ -67,7 +67,7 @@ impl<R: Replication<Outcome>> MaintenanceService<R> {
         let limit = Duration::from_millis(FULL_READ_WAIT_MS);
         let permit = timeout(limit, Arc::clone(&self.full_reads).acquire_owned()).await;
         let Ok(Ok(permit)) = permit else {
-            return Err(EtcdError::TooManyRequests);
+            return Err(EtcdError::TooManyRequests(Limit::Maintenance));
         };
         let view = self.node.view().clone();
         // The thread holds the permit, because it outlives a canceled call.
@@ -163,10 +163,10 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         }
         while self.node.view().is_sweeping() {
             if self.node.view().sweep_awaits_listings() {
-                tracing::warn!(
+                rate_limited!(tracing::warn!(
                     "defragmenting without the versions of the last compaction, because a client is \
                      still reading a listing; they are deleted when it ends"
-                );
+                ));
                 break;
             }
             sleep(Duration::from_millis(LEASE_TICK_MS)).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use standby_core::{ClusterId, Epoch, Micros};
-use standby_interface::{Replication, ReplicationError, Role, RoleInfo};
+use standby_interface::{Limit, Replication, ReplicationError, Role, RoleInfo};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -375,7 +375,7 @@ impl<R: Replication<Outcome>> Node<R> {
             .as_mut()
             .is_some_and(|memory| !memory.grow(cost_bytes))
         {
-            return Err(EtcdError::TooManyRequests);
+            return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
         }
         Ok(memory)
     }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use standby_core::Position;
-use standby_interface::MachineError;
+use standby_interface::{Limit, MachineError};
 use standby_store::engine::{Batch, Engine};
 
 use super::{records, storage, undecodable};
@@ -52,7 +52,7 @@ impl Alarms {
         key.put_u64(member_id);
         if request.action() == AlarmAction::Activate {
             if self.0.len() >= ALARMS_MAX && !self.0.contains(&(alarm, member_id)) {
-                return Err(EtcdError::TooManyRequests);
+                return Err(EtcdError::TooManyRequests(Limit::Maintenance));
             }
             self.0.insert((alarm, member_id));
             batch.put(key, Bytes::new());

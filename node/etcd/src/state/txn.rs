@@ -4,6 +4,8 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
+use standby_interface::Limit;
+
 use super::index::{KeyRange, Located};
 use super::write::WriteTxn;
 use crate::error::EtcdError;
@@ -188,7 +190,7 @@ pub(crate) fn check_put(before: &WriteTxn<'_>, put: &PutRequest) -> Result<(), E
     if put.ignore_value && !put.value.is_empty() {
         let kept_bytes = before.get(&put.key)?.map_or(0, |kv| kv.value.len());
         if kept_bytes > put.value.len() + IGNORE_VALUE_SLACK_BYTES {
-            return Err(EtcdError::TooManyRequests);
+            return Err(EtcdError::TooManyRequests(Limit::RequestSize));
         }
     }
     Ok(())

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use parking_lot::RwLockReadGuard;
 use standby_core::Position;
+use standby_interface::Limit;
 use standby_store::engine::{Layout, Reclaimed};
 use tokio::sync::oneshot;
 
@@ -140,7 +141,7 @@ impl ReadView {
             let _ = sender.send(outcome);
         };
         if !self.shared.rewrite(Shared::merge, on_done) {
-            return Err(EtcdError::TooManyRequests);
+            return Err(EtcdError::TooManyRequests(Limit::Maintenance));
         }
         Ok(receiver.await.map_err(|_| EtcdError::Stopped)??)
     }

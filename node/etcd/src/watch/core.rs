@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use standby_interface::Limit;
 use standby_interface::budget::{Budget, Priority};
 
 use super::event::SharedEvents;
@@ -157,6 +158,7 @@ impl WatchCore {
             || self.watchers.max(stream.watchers.len()) >= watchers_max.min(WATCHERS_MAX)
         {
             // Compacted watchers still count against their own stream until they are canceled.
+            Limit::Watchers.record(None);
             Err(reason::TOO_MANY)
         } else {
             KeyRange::of_request(&request.key, &request.range_end)

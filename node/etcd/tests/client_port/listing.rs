@@ -112,6 +112,18 @@ async fn read_to_end(mut body: h2::RecvStream) -> Result<Vec<u8>, h2::Error> {
     Ok(bytes)
 }
 
+/// Merges the messages of a `RangeStream`, none of which may hold more than a window and a value.
+async fn streamed(kv: &mut KvClient<Channel>, request: &RangeRequest) -> RangeResponse {
+    let mut messages = kv.range_stream(request.clone()).await.unwrap().into_inner();
+    let mut whole = RangeResponse::default();
+    while let Some(message) = messages.message().await.unwrap() {
+        assert!(message.encoded_len() < 1_200_000 && whole.header.is_none());
+        let part = message.range_response.unwrap().encode_to_vec();
+        whole.merge(&part[..]).unwrap();
+    }
+    whole
+}
+
 fn everything() -> RangeRequest {
     RangeRequest {
         key: "k".into(),
@@ -226,6 +238,10 @@ async fn every_form_and_encoding_equals_the_whole_response() {
             expected,
             request,
         );
+        if request.min_mod_revision == 0 && request.max_create_revision == 0 {
+            assert_same(&streamed(&mut store.kv, request).await, expected, request);
+            assert_same(&streamed(&mut gzip, request).await, expected, request);
+        }
         let body = to_json(request).to_string();
         assert_same_json(
             &gateway::post(&store.server.url, "/v3/kv/range", body)
@@ -263,7 +279,7 @@ async fn every_form_and_encoding_equals_the_whole_response() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_larger_than_the_free_memory_is_served_from_one_window() {
-    let store = Store::with_keys(300, |_| 400_000).await;
+    let mut store = Store::with_keys(300, |_| 400_000).await;
     let request = RangeRequest {
         limit: 10_000,
         ..everything()
@@ -281,6 +297,12 @@ async fn a_page_larger_than_the_free_memory_is_served_from_one_window() {
         bytes += chunk.len();
     }
     assert!(bytes > 300 * 400_000);
+
+    // Small values that come first must not make the messages of the large ones grow.
+    for number in 0..700 {
+        store.kv.put(put(&format!("k-{number}"))).await.unwrap();
+    }
+    assert_eq!(streamed(&mut store.kv, &request).await.kvs.len(), 1_000);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -120,11 +120,13 @@ async fn a_client_that_is_sent_back_to_its_relay_loses_its_watches_at_once_but_n
     let (put_response, mut put_body) = begin_call(&calls, "KV/Put").await;
     let (watch_response, _watch_body) = begin_call(&calls, "Watch/Watch").await;
     let events = watch_response.await.unwrap().into_body();
+    let (renewals, _renewals_body) = begin_call(&calls, "Lease/LeaseKeepAlive").await;
+    let renewals = renewals.await.unwrap().into_body();
 
     bypasses.set_hosts([].into());
     skip(SERVICE_UPDATE + Duration::from_millis(10)).await;
     // A running blocking task keeps the clock stopped, so the grace period cannot end.
-    let (_running, finished) = std::sync::mpsc::channel::<()>();
+    let (running, finished) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || finished.recv_timeout(TIMEOUT));
     let status = final_status(events).await;
     assert_eq!(
@@ -132,7 +134,42 @@ async fn a_client_that_is_sent_back_to_its_relay_loses_its_watches_at_once_but_n
         (Code::Unavailable, "etcdserver: server stopped")
     );
     assert!(calls.ready().await.unwrap_err().is_go_away());
+    drop(running);
+    // The put stands for any long call, such as a snapshot.
+    tokio::time::sleep(Duration::from_mins(1)).await;
+    tokio::time::resume();
+    assert_eq!(final_status(renewals).await.code(), Code::Unavailable);
     put_body.send_data(frame(&put("a")), true).unwrap();
     let response = put_response.await.unwrap().into_body();
     assert_eq!(final_status(response).await.code(), Code::Ok);
+}
+
+#[tokio::test]
+async fn a_suspended_watcher_and_an_idle_http_client_keep_their_connections() {
+    let server = LocalServer::start().await;
+    let (calls, mut connection) = h2::client::handshake(tcp(&server.url).await).await.unwrap();
+    let (response, mut requests) = begin_call(&calls, "Watch/Watch").await;
+    let mut responses = tokio::select! {
+        response = response => response.unwrap().into_body(),
+        end = &mut connection => panic!("{end:?}"),
+    };
+    let mut idle = tcp(&server.url).await;
+    idle.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        .await
+        .unwrap();
+    while idle.read_u8().await.unwrap() != b'}' {}
+
+    // A connection that is not polled answers no ping, like that of a stopped process.
+    skip(Duration::from_mins(5)).await;
+    tokio::time::resume();
+
+    assert!(get(idle, "/version").await.starts_with("HTTP/1.1 200"));
+    tokio::spawn(connection);
+    let create = RequestUnion::CreateRequest(WatchCreateRequest::default());
+    let request = WatchRequest {
+        request_union: Some(create),
+    };
+    requests.send_data(frame(&request), false).unwrap();
+    let message = responses.data().await.unwrap().unwrap();
+    assert!(WatchResponse::decode(&message[5..]).unwrap().created);
 }

@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
 use crate::limits::TLS_SILENCE;
-use crate::{ClientWarnings, Stream};
+use crate::{Stream, rate_limited};
 
 /// The first byte of a TLS connection: the type of a handshake record (RFC 8446 §5.1).
 pub const TLS_HANDSHAKE: u8 = 22;
@@ -37,12 +37,10 @@ pub fn warn_of_mismatch(
     stream: Box<dyn Stream>,
     expected: Expected,
     client: Option<SocketAddr>,
-    warnings: &ClientWarnings,
 ) -> Box<dyn Stream> {
     let undecided = Undecided {
         expected,
         client,
-        warnings: warnings.clone(),
         silence: (expected == Expected::TlsBeforeGreeting).then(|| Box::pin(sleep(TLS_SILENCE))),
     };
     Box::new(Observed {
@@ -60,7 +58,6 @@ struct Observed {
 struct Undecided {
     expected: Expected,
     client: Option<SocketAddr>,
-    warnings: ClientWarnings,
     silence: Option<Pin<Box<Sleep>>>,
 }
 
@@ -89,7 +86,9 @@ impl AsyncRead for Observed {
             } else {
                 MISSING_TLS
             };
-            undecided.warnings.warn(undecided.client, cause);
+            let host = undecided.client.as_ref().map(SocketAddr::ip);
+            let peer = undecided.client.map(tracing::field::display);
+            rate_limited!(per(host, cause), tracing::warn!(peer, "{cause}"));
         }
         self.undecided = None;
         read

@@ -1,17 +1,41 @@
-//! Explains the refusal of certificates where the TLS error does not.
+//! Logs failed handshakes, and explains the refusal of a certificate where the TLS error does not.
+
+use std::io;
+use std::net::SocketAddr;
 
 use rustls::{CertificateError, Error};
 
 use super::roots::ExpiredCa;
+use crate::{Limit, rate_limited};
 
 /// The usable private keys.
 pub(super) const KEY_TYPES: &str =
     "the key must be RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519";
 
+/// Logs why a client's handshake failed, at a limited rate. A probe that only connects and
+/// disconnects causes no warning.
+pub fn log_failed_handshake(client: Option<SocketAddr>, error: &io::Error) {
+    let peer = client.map(tracing::field::display);
+    if let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        let remedy = handshake_remedy(cause);
+        rate_limited!(
+            per(client.as_ref().map(SocketAddr::ip), remedy),
+            tracing::warn!(peer, %error, remedy, "rejected connection on client endpoint")
+        );
+    } else if error.kind() == io::ErrorKind::TimedOut {
+        Limit::Handshake.record(client);
+    } else {
+        tracing::debug!(peer, %error, "a client's TLS handshake failed");
+    }
+}
+
 /// The likely cause of a client's failed handshake, and its remedy, if the error hides them.
 #[must_use]
 pub fn handshake_remedy(error: &Error) -> Option<&'static str> {
     Some(match error {
+        Error::InvalidCertificate(
+            CertificateError::Expired | CertificateError::ExpiredContext { .. },
+        ) => "the client's certificate has expired; it must reload the Secret",
         Error::InvalidCertificate(
             CertificateError::UnsupportedSignatureAlgorithmContext { .. }
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },

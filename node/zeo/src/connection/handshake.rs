@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use standby_interface::Stream;
+use standby_interface::limits::HANDSHAKE_TIMEOUT;
 use standby_zeo_protocol::limits::HANDSHAKE_BYTES_MAX;
 use standby_zeo_protocol::{Encoding, Value};
 use tokio::time::timeout;
@@ -9,7 +10,7 @@ use tokio::time::timeout;
 use super::Outcome;
 use super::link::Link;
 use crate::event_log::Severity;
-use crate::limits::{HANDSHAKE_SILENCE, HANDSHAKE_TIMEOUT};
+use crate::limits::HANDSHAKE_SILENCE;
 use crate::options::WireEncoding;
 use crate::shared::Shared;
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use standby_interface::Limit;
 use standby_zeo_protocol::{Oid, Tid, Value, extension};
 use standby_zeo_store::{Part, Record, Records, StoreError};
 
@@ -113,6 +114,7 @@ impl Iterators {
         let pool = &shared.memory.cursors;
         let full = open >= ITERATORS_MAX || !pool.try_grow(&mut self.memory, open * ITERATOR_BYTES);
         if full && self.records.pop_first().is_none() {
+            Limit::ResponseMemory.record(None);
             let problem = format!("this connection may have at most {open} open iterators");
             return Err(storage_error(problem).into());
         }

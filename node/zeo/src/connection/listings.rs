@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use standby_interface::Limit;
 use standby_zeo_protocol::{Tid, Value, extension};
 use standby_zeo_store::{Metadata, Transaction};
 use tokio_util::sync::CancellationToken;
@@ -49,6 +50,7 @@ impl Listing {
 }
 
 fn too_large(fits: usize) -> Failure {
+    Limit::ResponseSize.record(None);
     value_error(format!(
         "the reply is too large: ask for at most {fits} entries"
     ))

@@ -16,10 +16,10 @@ use std::task::{Poll, ready};
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use parking_lot::Mutex;
-use standby_interface::Stream;
 use standby_interface::budget::{
     Client, Eviction, Holder, Pace, Priority, Registration, Reservation, Turn,
 };
+use standby_interface::{Limit, Stream};
 use standby_zeo_protocol::{Encoding, Oid};
 use standby_zeo_store::Committed;
 use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 use super::Outcome;
 use crate::errors::Failure;
 use crate::limits::{
-    BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, TURN_TIMEOUT, UNRESERVED_BYTES, WRITE_TIMEOUT,
+    BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, SUSPENSION_MAX, TURN_TIMEOUT, UNRESERVED_BYTES,
 };
 use crate::pools::{Pool, Pools};
 
@@ -239,7 +239,10 @@ impl Output {
     /// Waits for a turn. The output must be empty, because its memory cannot be evicted meanwhile.
     pub(super) async fn turn(&self, bytes: usize) -> Outcome<(Turn, Reservation)> {
         let granted = timeout(TURN_TIMEOUT, self.client.turn(bytes as u64)).await;
-        granted.map_err(|_| Failure::Closed("the node had no memory for a reply".to_owned()))
+        granted.map_err(|_| {
+            Limit::ResponseMemory.record(None);
+            Failure::Closed("the node had no memory for a reply".to_owned())
+        })
     }
 
     pub(super) async fn flush(&mut self, sink: &mut Sink<'_>, encoding: Encoding) -> Outcome {
@@ -418,7 +421,7 @@ impl Writing {
         let expired = async {
             match request_pool {
                 Some(pool) => pool.expire(Instant::now()).await,
-                None => sleep(WRITE_TIMEOUT).await,
+                None => sleep(SUSPENSION_MAX).await,
             }
         };
         let aborted = async {
@@ -436,7 +439,10 @@ impl Writing {
             biased;
             result = write, if !is_aborted() => result,
             () = expired => Err(io::ErrorKind::TimedOut.into()),
-            () = aborted => Err(io::Error::other("the client reads too slowly, and memory is short")),
+            () = aborted => {
+                Limit::SlowClient.record(None);
+                Err(io::Error::other("the client reads too slowly, and memory is short"))
+            }
         };
         result.map_err(|error| Failure::Closed(format!("cannot write: {error}")))
     }

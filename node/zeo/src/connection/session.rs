@@ -74,11 +74,13 @@ impl Connection {
             .map(|name| ("ZODB.interfaces", name))
             .chain([("zope.interface", "Interface")])
             .map(|(module, name)| Value::Tuple(vec![module.into(), name.into()]));
+        let has_private_blobs = self.shared.blob_dir.starts_with(&self.shared.state_dir);
         let extras = [
             ("packed", info.packed.into()),
             ("importing", self.shared.is_importing().into()),
             ("top", true.into()),
             ("history_status", true.into()),
+            ("private_blobs", has_private_blobs.into()),
         ];
         let fields = [
             ("length", info.objects.into()),

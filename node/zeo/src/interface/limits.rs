@@ -6,8 +6,6 @@ pub(super) const HANDSHAKES_MAX: usize = 4_096;
 pub(super) const FILES_PER_CONNECTION: u64 = 2;
 /// Delay after `accept` fails, for example for lack of file descriptors.
 pub(super) const ACCEPT_RETRY_MS: u64 = 50;
-/// Timeout of a TLS handshake.
-pub(super) const TLS_HANDSHAKE_MS: u64 = 10_000;
 /// Idle time before the first TCP keepalive probe, and the interval between probes.
 pub(super) const KEEPALIVE_MS: u64 = 3_000;
 /// The unanswered probes after which an idle client is disconnected.

@@ -4,24 +4,24 @@
 //! refused its connection, but abandons one that accepted it and then failed.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConnection;
-use standby_interface::limits::TLS_BUFFER_BYTES;
-use standby_interface::tls::{Expected, Trust, warn_of_mismatch};
+use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
+use standby_interface::tls::{Expected, Trust, log_failed_handshake, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ClientWarnings, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream,
-    TlsSource,
+    Bypasses, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource,
+    rate_limited,
 };
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use super::limits::{ACCEPT_RETRY_MS, HOLD_MS, REDIRECT_DELAY_MS, REDIRECT_MS, TLS_HANDSHAKE_MS};
+use super::limits::{ACCEPT_RETRY_MS, HOLD_MS, REDIRECT_DELAY_MS, REDIRECT_MS};
 use super::socket::{ClientSocket, SocketFlags};
 use crate::{Access, Server, ZeoShares};
 
@@ -44,15 +44,14 @@ pub(super) struct Acceptor {
     /// See [`standby_interface::ServeParts::service_delay`].
     pub service_delay: Duration,
     pub bypasses: Bypasses,
-    pub warnings: ClientWarnings,
 }
 
 /// A connection that the server does not count yet.
 struct Accepted {
     stream: Box<dyn Stream>,
-    peer: String,
     tls: Option<PortTls>,
-    source: Option<IpAddr>,
+    /// `None` on a Unix socket.
+    address: Option<SocketAddr>,
     flags: SocketFlags,
 }
 
@@ -72,8 +71,9 @@ impl Acceptor {
             let access = self.access;
             let bypasses = self.bypasses.clone();
             tokio::spawn(async move {
-                let peer = accepted.peer.clone();
-                let source = accepted.source;
+                let address = accepted.address;
+                let peer = address.map_or("unix".to_owned(), |address| address.to_string());
+                let source = address.as_ref().map(SocketAddr::ip);
                 let flags = accepted.flags.clone();
                 let Some(Established {
                     stream,
@@ -176,16 +176,15 @@ impl Acceptor {
                         None => Expected::Plaintext,
                     };
                     let accepted = Accepted {
-                        stream: warn_of_mismatch(stream, expected, address, &self.warnings),
-                        peer: address.map_or("unix".to_owned(), |address| address.to_string()),
+                        stream: warn_of_mismatch(stream, expected, address),
                         tls: self.tls.clone(),
-                        source,
+                        address,
                         flags,
                     };
                     return (accepted, self.connections.acquire(source).await);
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot accept a client connection");
+                    rate_limited!(tracing::warn!(%error, "cannot accept a client connection"));
                     sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
                 }
             }
@@ -204,8 +203,7 @@ impl Accepted {
         };
         let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
         let handshake = TlsAcceptor::from((tls.config)()).accept_with(self.stream, limit);
-        let peer = self.peer;
-        let handshake = timeout(Duration::from_millis(TLS_HANDSHAKE_MS), handshake);
+        let handshake = timeout(HANDSHAKE_TIMEOUT, handshake);
         match slot.eviction().run_until_cancelled(handshake).await? {
             Ok(Ok(stream)) => {
                 let (_, session) = stream.get_ref();
@@ -222,12 +220,8 @@ impl Accepted {
                     server_name,
                 });
             }
-            Ok(Err(error)) if is_refused_certificate(&error) => {
-                tracing::warn!(peer, %error, "rejected a client's certificate");
-            }
-            // Port scans and load balancer probes end here too.
-            Ok(Err(error)) => tracing::debug!(peer, %error, "a client's TLS handshake failed"),
-            Err(_) => tracing::debug!(peer, "a client's TLS handshake timed out"),
+            Ok(Err(error)) => log_failed_handshake(self.address, &error),
+            Err(elapsed) => log_failed_handshake(self.address, &elapsed.into()),
         }
         None
     }
@@ -240,10 +234,4 @@ fn leads(role: Role) -> bool {
 /// Waits for a role that satisfies `wanted`. Returns `false` if the driver has stopped.
 async fn until(role: &mut watch::Receiver<RoleInfo>, wanted: impl Fn(Role) -> bool) -> bool {
     role.wait_for(|info| wanted(info.role)).await.is_ok()
-}
-
-fn is_refused_certificate(error: &io::Error) -> bool {
-    use rustls::Error::{InvalidCertificate, NoCertificatesPresented};
-    let cause = error.get_ref().and_then(|error| error.downcast_ref());
-    matches!(cause, Some(InvalidCertificate(_) | NoCertificatesPresented))
 }

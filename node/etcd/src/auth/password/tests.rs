@@ -33,7 +33,10 @@ async fn logins_beyond_the_queue_are_refused_and_queued_ones_time_out() {
             .iter_mut()
             .all(|login| login.now_or_never().is_none())
     );
-    assert_eq!(login().await, Err(EtcdError::TooManyRequests));
+    assert_eq!(
+        login().await,
+        Err(EtcdError::TooManyRequests(Limit::Passwords))
+    );
     assert_eq!(queued.remove(0).await, Err(EtcdError::Timeout));
 }
 

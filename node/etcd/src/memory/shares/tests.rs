@@ -3,11 +3,8 @@ use standby_interface::limits::MEMORY_PER_CONNECTION_BYTES;
 use super::*;
 use crate::limits::{
     BUDGET_BYTES, BUDGET_DIVISOR, CLIENT_CONNECTIONS_MAX, MEMORY_CALL_BYTES,
-    MEMORY_CONNECTION_BYTES, WATCHER_KEY_BYTES, WATCHERS_MAX,
+    MEMORY_CONNECTION_BYTES, MEMORY_TABLE_ENTRY_BYTES, WATCHER_KEY_BYTES, WATCHERS_MAX,
 };
-
-/// An estimate of an entry in the HTTP/2 library's table of calls.
-const SLOT_BYTES: u64 = 512;
 
 /// The keys, the caches and pools, and the clients, each in thousandths of the limit.
 fn permille(limit: u64) -> [u64; 3] {
@@ -22,21 +19,15 @@ fn permille(limit: u64) -> [u64; 3] {
         frames_bytes,
         watch_streams_bytes,
         calls,
-        slots,
-        waiting_reads,
         watchers,
     } = EtcdShares::of(limit);
-    assert!(
-        waiting_reads * 2 < calls,
-        "waiting reads are a small part of the calls"
-    );
     let budget =
         (responses_bytes / BUDGET_DIVISOR).clamp(*BUDGET_BYTES.start(), *BUDGET_BYTES.end());
     let caches = block_cache_bytes + record_cache_bytes + memtable_bytes;
     let connections = (limit / MEMORY_PER_CONNECTION_BYTES).min(CLIENT_CONNECTIONS_MAX as u64);
     let clients = watch_streams_bytes.max(connections * MEMORY_CONNECTION_BYTES)
         + calls * MEMORY_CALL_BYTES
-        + slots * SLOT_BYTES
+        + calls * MEMORY_TABLE_ENTRY_BYTES
         + watchers.min(WATCHERS_MAX as u64) * WATCHER_KEY_BYTES as u64;
     [
         keys_bytes + overdraft_bytes,

@@ -1,49 +1,31 @@
-use std::future::pending;
+use std::cell::Cell;
+use std::time::Duration;
 
 use futures::future::join_all;
 use futures::poll;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::*;
 
-async fn take_all(handshakes: &Handshakes) -> Vec<Turn> {
-    join_all((0..HANDSHAKES_MAX).map(|_| handshakes.turn())).await
-}
-
-#[tokio::test]
-async fn a_free_turn_goes_to_the_newest_client_that_still_waits() {
-    let handshakes = Handshakes::default();
-    let mut turns = take_all(&handshakes).await;
-    let mut waiters = [(); 3].map(|()| Box::pin(handshakes.turn()));
-    for waiter in &mut waiters {
-        assert!(poll!(waiter).is_pending());
-    }
-    let [mut oldest, newer, gone] = waiters;
-    drop(gone);
-    turns.pop();
-    assert!(poll!(&mut oldest).is_pending());
-    drop(newer.await);
-    drop((oldest.await, turns));
-    assert_eq!(handshakes.0.lock().taken, 0);
-}
-
-#[tokio::test]
-async fn clients_that_have_given_up_do_not_stay_queued() {
-    let handshakes = Handshakes::default();
-    let _turns = take_all(&handshakes).await;
-    for _ in 0..3 {
-        assert!(poll!(Box::pin(handshakes.turn())).is_pending());
-    }
-    assert_eq!(handshakes.0.lock().waiting.len(), 1);
-}
-
 #[tokio::test(start_paused = true)]
-async fn stalled_handshakes_lose_their_turns() {
+async fn distant_clients_do_not_wait_for_each_other() {
     let handshakes = Handshakes::default();
-    for turn in take_all(&handshakes).await {
-        tokio::spawn(turn.run(pending::<()>()));
-    }
+    let round_trip = Duration::from_secs(1);
     let start = Instant::now();
-    drop(handshakes.turn().await);
-    assert_eq!(start.elapsed(), Duration::from_millis(HANDSHAKE_TURN_MS));
+    join_all((0..1_500).map(|_| handshakes.run(async { sleep(round_trip).await }))).await;
+    assert_eq!(start.elapsed(), round_trip);
+}
+
+#[tokio::test]
+async fn a_crowd_computes_only_a_few_handshakes_between_other_work() {
+    let handshakes = Handshakes::default();
+    let computed = Cell::new(0);
+    let begin = |_| Box::pin(handshakes.run(async { computed.set(computed.get() + 1) }));
+    let mut crowd: Vec<_> = (0..HANDSHAKES_MAX + 10).map(begin).collect();
+    for _ in 0..2 {
+        for handshake in &mut crowd {
+            let _ = poll!(handshake);
+        }
+    }
+    assert_eq!(computed.get(), HANDSHAKES_MAX);
 }

@@ -1,8 +1,10 @@
+use std::time::Duration;
+
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
 use super::*;
 
-const LONG: Duration = Duration::from_millis(10 * CLIENT_FIRST_BYTES_MS);
+const LONG: Duration = HANDSHAKE_TIMEOUT.saturating_mul(10);
 
 fn connection() -> (DuplexStream, PrefaceTimeout<DuplexStream>) {
     let (client, server) = duplex(1 << 10);

@@ -13,12 +13,20 @@ use crate::pb::etcdserverpb::{
 };
 use crate::state::{Listing, ReadView, is_listable, ranges_of};
 
+/// How a large range reaches the client.
+#[derive(Clone, Copy)]
+pub(super) enum Delivery {
+    OneMessage,
+    Stream,
+}
+
 /// Serves a range: inline if it is small, and otherwise as a listing if it can be one. `header` gives
 /// the response's header for a revision.
 pub(super) async fn range(
     call: &Call,
     view: &ReadView,
     request: &RangeRequest,
+    delivery: Delivery,
     header: impl Fn(i64) -> ResponseHeader,
 ) -> Result<Response<RangeResponse>, EtcdError> {
     let effort = Effort::of_range(&request.range_end);
@@ -38,7 +46,10 @@ pub(super) async fn range(
     let begin = || Ok(((), view.list(request)?));
     let respond = |(), listing: Listing| {
         let header = header(listing.revision());
-        listing::range_response(listing, header)
+        match delivery {
+            Delivery::OneMessage => listing::range_response(listing, header),
+            Delivery::Stream => Ok(listing::stream_response(listing, header)),
+        }
     };
     listing::serve(call, begin, respond).await
 }

@@ -1,5 +1,6 @@
 //! Tests of a node with a memory limit.
 
+use standby_interface::Limit;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 
 use super::*;
@@ -85,7 +86,10 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
 fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     let node = limited().node;
     let alone = node.admit(30 << 20).unwrap();
-    assert_eq!(node.admit(1 << 20).unwrap_err(), EtcdError::TooManyRequests);
+    assert_eq!(
+        node.admit(1 << 20).unwrap_err(),
+        EtcdError::TooManyRequests(Limit::RequestMemory)
+    );
     node.admit(1 << 10).unwrap();
     drop(alone);
     node.admit(1 << 20).unwrap();

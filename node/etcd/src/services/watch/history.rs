@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use standby_interface::budget::Client;
+use standby_interface::{Limit, rate_limited};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
@@ -79,7 +80,9 @@ async fn read(
                     needed = bytes;
                     continue;
                 }
-                tracing::warn!(%error, "canceling a watch as compacted");
+                Limit::ResponseSize.count();
+                let limit = Limit::ResponseSize.label();
+                rate_limited!(tracing::warn!(limit, %error, "canceling a watch as compacted"));
             }
             _ => {}
         }

@@ -11,6 +11,7 @@ use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rand::Rng as _;
+use standby_interface::Limit;
 use tokio::time::{Interval, MissedTickBehavior};
 use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
@@ -60,7 +61,7 @@ impl Responses {
         let mut ticker = tokio::time::interval(parts.progress_interval + jitter);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticker.reset();
-        let closing = call.watch_streams_closing();
+        let closing = call.streams_closing();
         let end = async move {
             tokio::select! {
                 status = end => status,
@@ -108,7 +109,7 @@ impl Responses {
                 read = self.catch_up.finish() => read?,
                 _ = self.ticker.tick() => {
                     if self.call.is_excess_watch_stream() {
-                        return Err(EtcdError::TooManyRequests.into());
+                        return Err(EtcdError::TooManyRequests(Limit::WatchStreams).into());
                     }
                     self.stream.tick();
                 }

@@ -97,5 +97,10 @@ fn ignore_value_put_fails_if_the_value_outgrew_its_padding() {
     m.put(keep.clone()).unwrap();
     assert_eq!(m.get("a").as_deref(), Some("a little more"));
     m.put(put("a", &"v".repeat(1_000))).unwrap();
-    assert_eq!(m.put(keep), Err(EtcdError::TooManyRequests));
+    assert_eq!(
+        m.put(keep),
+        Err(EtcdError::TooManyRequests(
+            standby_interface::Limit::RequestSize
+        ))
+    );
 }

@@ -1,0 +1,121 @@
+//! Makes calls wait in their sockets, so that a node which is close to its limits need not refuse them.
+//!
+//! The HTTP/2 library reads all that has arrived before it starts a call, so bursts on many
+//! connections would be in memory at once. While the node is congested, a connection therefore reads a
+//! few bytes at a time, and none while it has a few calls in progress. Every connection advances.
+//!
+//! Those calls may themselves need further bytes, or wait for a lock. So a connection that has waited
+//! for [`CONGESTION_WAIT`] reads freely until the congestion ends, and its calls may then be refused.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
+
+use super::Connection;
+use crate::limits::{
+    CALLS_PER_CONNECTION_MIN, CONGESTION_POLL, CONGESTION_READ_BYTES, CONGESTION_WAIT,
+};
+
+/// The reading half of a connection's socket.
+pub(crate) struct Throttled<R> {
+    socket: R,
+    connection: Arc<Connection>,
+    state: State,
+    /// Set after a read from a backlog. Its calls are counted only once the task has yielded, and never
+    /// if the next read finds the connection closed.
+    has_uncounted_calls: bool,
+}
+
+enum State {
+    Free,
+    /// The socket may have a backlog from a congestion.
+    Slowed,
+    Waiting {
+        until: Instant,
+        next_check: Pin<Box<Sleep>>,
+    },
+    TimedOut,
+}
+
+impl<R> Throttled<R> {
+    pub(crate) fn new(socket: R, connection: &Arc<Connection>) -> Self {
+        Self {
+            socket,
+            connection: Arc::clone(connection),
+            state: State::Free,
+            has_uncounted_calls: false,
+        }
+    }
+
+    /// Waits until the connection may read from a congested node's socket, and returns how much.
+    fn poll_allowance(&mut self, context: &mut Context<'_>) -> Poll<usize> {
+        let connection = &self.connection;
+        loop {
+            match &mut self.state {
+                // Many connections can time out together, each with a burst that it has not shown yet.
+                State::TimedOut if connection.memory.has_too_many_refusals() => {
+                    return yield_task(context);
+                }
+                State::TimedOut => return Poll::Ready(usize::MAX),
+                _ if connection.other_calls() < CALLS_PER_CONNECTION_MIN => {
+                    self.state = State::Slowed;
+                    return Poll::Ready(CONGESTION_READ_BYTES);
+                }
+                State::Free | State::Slowed => {
+                    self.state = State::Waiting {
+                        until: Instant::now() + CONGESTION_WAIT,
+                        next_check: Box::pin(sleep(CONGESTION_POLL)),
+                    };
+                }
+                State::Waiting { until, .. } if Instant::now() >= *until => {
+                    self.state = State::TimedOut;
+                }
+                State::Waiting { next_check, .. } => {
+                    ready!(next_check.as_mut().poll(context));
+                    next_check.as_mut().reset(Instant::now() + CONGESTION_POLL);
+                }
+            }
+        }
+    }
+}
+
+fn yield_task<T>(context: &Context<'_>) -> Poll<T> {
+    context.waker().wake_by_ref();
+    Poll::Pending
+}
+
+impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if std::mem::take(&mut self.has_uncounted_calls) || self.connection.must_yield() {
+            return yield_task(context);
+        }
+        if self.connection.memory.is_congested() {
+            let allowed = ready!(self.poll_allowance(context)).min(buffer.remaining());
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(allowed));
+            ready!(Pin::new(&mut self.socket).poll_read(context, &mut part))?;
+            let count = part.filled().len();
+            buffer.advance(count);
+            self.has_uncounted_calls = true;
+            return Poll::Ready(Ok(()));
+        }
+        let read = Pin::new(&mut self.socket).poll_read(context, buffer);
+        self.has_uncounted_calls = read.is_ready() && !matches!(self.state, State::Free);
+        self.state = if self.has_uncounted_calls {
+            State::Slowed
+        } else {
+            State::Free
+        };
+        read
+    }
+}
+
+#[cfg(test)]
+mod tests;
