@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::TcpListener;
-use std::path::PathBuf;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -12,6 +11,7 @@ use kube::api::ListParams;
 use kube::core::Selector;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use standby_venv::prometheus_program;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -19,7 +19,7 @@ use crate::cluster::Cluster;
 use crate::command;
 use crate::error::{Error, Result};
 use crate::operator::{OPERATOR_NAMESPACE, RELEASE, operator_pods};
-use crate::paths::{self, cache_directory};
+use crate::paths;
 
 /// A running Prometheus. Dropping it kills the process and removes its data.
 pub struct Prometheus {
@@ -59,7 +59,7 @@ impl Prometheus {
         let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
         let address = address.map_err(Error::file("bind", "127.0.0.1:0"))?;
         let log = File::create(path("log")).map_err(Error::file("create", path("log")))?;
-        let process = Command::new(program("prometheus"))
+        let process = Command::new(prometheus_program("prometheus"))
             .args(["--config.file=prometheus.yaml", "--storage.tsdb.path=data"])
             .args([
                 "--log.level=warn",
@@ -69,7 +69,7 @@ impl Prometheus {
             .stderr(log)
             .kill_on_drop(true)
             .spawn()
-            .map_err(Error::file("start", program("prometheus")))?;
+            .map_err(Error::file("start", prometheus_program("prometheus")))?;
         Ok(Self {
             url: format!("http://{address}"),
             _process: process,
@@ -80,7 +80,11 @@ impl Prometheus {
     /// Evaluates an instant query.
     pub async fn query(&self, expression: &str) -> Result<Vec<Sample>> {
         let arguments = ["query", "instant", "--format=json", &self.url, expression];
-        let found = command::run(&program("promtool").to_string_lossy(), &arguments).await?;
+        let found = command::run(
+            &prometheus_program("promtool").to_string_lossy(),
+            &arguments,
+        )
+        .await?;
         Ok(serde_json::from_str(&found)?)
     }
 
@@ -88,16 +92,6 @@ impl Prometheus {
     pub fn log(&self) -> Result<String> {
         let path = self.directory.path().join("log");
         std::fs::read_to_string(&path).map_err(Error::file("read", path))
-    }
-}
-
-/// The program that `cargo xtask test` unpacked, or else its name, for a search of `PATH`.
-fn program(name: &str) -> PathBuf {
-    let unpacked = cache_directory().join("prometheus/usr/bin").join(name);
-    if unpacked.exists() {
-        unpacked
-    } else {
-        name.into()
     }
 }
 

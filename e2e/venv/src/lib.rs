@@ -19,6 +19,16 @@ pub fn cache_directory() -> PathBuf {
         .join("standby")
 }
 
+/// The path of `prometheus` or `promtool`: where `cargo xtask test` has unpacked it, or else in `PATH`.
+pub fn prometheus_program(name: &str) -> PathBuf {
+    let unpacked = cache_directory().join("prometheus/usr/bin").join(name);
+    if unpacked.exists() {
+        unpacked
+    } else {
+        name.into()
+    }
+}
+
 /// A virtual environment with its requirements installed.
 #[derive(Clone, Debug)]
 pub struct Venv {

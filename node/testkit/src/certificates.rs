@@ -167,6 +167,8 @@ impl Certificates {
 
     fn for_user(&self, common_name: Option<&str>) -> anyhow::Result<Pair> {
         let mut params = CertificateParams::new(["client.test".to_owned()])?;
+        // `runzeo` verifies strictly, and so requires this extension.
+        params.use_authority_key_identifier_extension = true;
         params.distinguished_name = DistinguishedName::new();
         let subject = &mut params.distinguished_name;
         subject.push(DnType::OrganizationName, "users");

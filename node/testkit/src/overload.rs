@@ -1,12 +1,13 @@
 //! Clients that load a server and use little CPU themselves. Each sends prepared bytes on a connection
 //! of its own, and discards the responses at a given pace.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prost::encoding::{bytes, int64};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -113,13 +114,41 @@ impl Script {
         Self::grpc("Watch/Watch", &vec![request; watchers], 1)
     }
 
-    /// Sends a put without its last `unsent` bytes. Unless that is 0, the request never completes.
+    /// Streams all keys of `prefix`.
     #[must_use]
-    pub fn put(key: &str, value_bytes: usize, unsent: usize) -> Self {
+    pub fn range_stream(prefix: &str) -> Self {
+        Self::grpc("KV/RangeStream", &[prefix_request(prefix)], 1)
+    }
+
+    /// Makes `calls` concurrent puts.
+    #[must_use]
+    pub fn puts(key: &str, value_bytes: usize, calls: usize) -> Self {
         let mut request = Vec::new();
         bytes::encode(1, &key.as_bytes().to_vec(), &mut request);
         bytes::encode(2, &vec![7_u8; value_bytes], &mut request);
-        let Self { bytes, end } = Self::grpc("KV/Put", &[request], 1);
+        Self::grpc("KV/Put", &[request], calls)
+    }
+
+    /// Makes the gRPC calls once on a new connection, and reads their responses after `pause`. Returns
+    /// the size of the smallest, which is 0 if a call was refused.
+    pub async fn run_once(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        pause: Duration,
+    ) -> anyhow::Result<u64> {
+        let End::Streams(calls) = self.end else {
+            anyhow::bail!("the script makes no gRPC calls");
+        };
+        stream.write_all(&self.bytes).await?;
+        stream.flush().await?;
+        sleep(pause).await;
+        Ok(read_streams(stream, calls, Pace::Greedy, &AtomicU64::default()).await?)
+    }
+
+    /// Sends a put without its last `unsent` bytes. Unless that is 0, the request never completes.
+    #[must_use]
+    pub fn put(key: &str, value_bytes: usize, unsent: usize) -> Self {
+        let Self { bytes, end } = Self::puts(key, value_bytes, 1);
         let bytes = bytes[..bytes.len() - unsent].into();
         Self { bytes, end }
     }
@@ -225,7 +254,7 @@ async fn session(
     let receive = async {
         match (pace, script.end) {
             (Pace::Stalled, _) => std::future::pending().await,
-            (_, End::Streams(open)) => read_streams(reader, open, pace, received).await,
+            (_, End::Streams(open)) => read_streams(reader, open, pace, received).await.map(drop),
             (_, End::Close | End::HalfClose) => skip(&mut reader, u64::MAX, pace, received).await,
         }
     };
@@ -235,25 +264,31 @@ async fn session(
     }
 }
 
+/// Returns the size of the smallest response.
 async fn read_streams(
     reader: impl AsyncRead + Unpin,
     mut open: usize,
     pace: Pace,
     received: &AtomicU64,
-) -> std::io::Result<()> {
+) -> std::io::Result<u64> {
+    let mut sizes: HashMap<[u8; 4], u64> = HashMap::new();
+    let mut smallest = u64::MAX;
     let mut reader = BufReader::with_capacity(4 * SLOW_READ_BYTES, reader);
     let mut head = [0; 9];
     while open > 0 {
         reader.read_exact(&mut head).await?;
-        let [a, b, c, kind, flags, ..] = head;
+        let [a, b, c, kind, flags, stream @ ..] = head;
         let length = u32::from_be_bytes([0, a, b, c]);
         skip(&mut reader, length.into(), pace, received).await?;
         let is_trailers = kind == HEADERS && flags & END_STREAM != 0;
-        if is_trailers || kind == RST_STREAM {
+        if kind == DATA {
+            *sizes.entry(stream).or_default() += u64::from(length);
+        } else if is_trailers || kind == RST_STREAM {
+            smallest = smallest.min(sizes.get(&stream).copied().unwrap_or(0));
             open -= 1;
         }
     }
-    Ok(())
+    Ok(smallest)
 }
 
 /// Discards `count` bytes, or all that are left.

@@ -1,6 +1,7 @@
 //! Runs three nodes, each in a cgroup of 256 MiB, under random mixes of stalled, slow and greedy
 //! clients, up to the documented numbers of connections and watchers. No node may be killed, and a
 //! well-behaved client and a slow one must get the right results. It needs root.
+//! [`ordinary`] checks the opposite: that no limit stops an ordinary load.
 //!
 //! | Variable | Meaning |
 //! |---|---|
@@ -10,6 +11,7 @@
 
 mod cgroup_v2;
 mod etcd;
+mod ordinary;
 mod zeo;
 
 use std::cell::Cell;
@@ -25,6 +27,7 @@ use standby_testkit::overload::{Crowd, Pace, Script};
 use standby_testkit::{Cgroup, ClusterSpec, Interface, LoopbackCluster, peak_mib};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 const LIMIT_MIB: u64 = 256;
@@ -96,12 +99,24 @@ fn setting(name: &str, default: u64) -> Result<u64> {
     given.with_context(|| format!("{name} must be a whole number"))
 }
 
-/// One test, because each needs all of a small machine.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_client_takes_a_node_down() -> Result<()> {
+/// Raises the limit on open files, and waits for the other tests, because each needs all of a small
+/// machine.
+async fn take_machine() -> Result<MutexGuard<'static, ()>> {
+    static MACHINE: Mutex<()> = Mutex::const_new(());
     let mut files = getrlimit(Resource::Nofile);
     files.current = files.maximum;
     setrlimit(Resource::Nofile, files)?;
+    Ok(MACHINE.lock().await)
+}
+
+fn node_binary() -> PathBuf {
+    let given = std::env::var_os("OVERLOAD_NODE");
+    given.map_or(env!("CARGO_BIN_EXE_standby-node").into(), PathBuf::from)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_client_takes_a_node_down() -> Result<()> {
+    let _machine = take_machine().await?;
     let etcd = Box::pin(run::<etcd::Etcd>()).await;
     eprintln!("\netcd: {etcd:?}");
     let zeo = Box::pin(run::<zeo::Zeo>()).await;
@@ -112,8 +127,6 @@ async fn no_client_takes_a_node_down() -> Result<()> {
 async fn run<D: Database>() -> Result<()> {
     let seconds = Duration::from_secs(setting("OVERLOAD_SECONDS", DEFAULT_SECONDS)?);
     let mut rng = StdRng::seed_from_u64(setting("OVERLOAD_SEED", 1)?);
-    let binary = std::env::var_os("OVERLOAD_NODE");
-    let binary = PathBuf::from(binary.unwrap_or(env!("CARGO_BIN_EXE_standby-node").into()));
     let groups = (0..3).map(|_| Cgroup::with_memory(LIMIT_MIB << 20));
     let groups = groups.collect::<Result<Vec<_>>>()?;
     let spec = ClusterSpec {
@@ -122,7 +135,7 @@ async fn run<D: Database>() -> Result<()> {
         flags: &[&format!("--memory-limit={LIMIT_MIB}Mi")],
         ..ClusterSpec::default()
     };
-    let cluster = LoopbackCluster::start_with(&binary, spec).await?;
+    let cluster = LoopbackCluster::start_with(&node_binary(), spec).await?;
     let pids = (0..3).map(|at| cluster.node(at).pid().context("a node has exited"));
     let pids = pids.collect::<Result<Vec<_>>>()?;
     for (group, pid) in groups.iter().zip(&pids) {

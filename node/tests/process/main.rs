@@ -24,6 +24,7 @@ mod conversion;
 mod damage;
 mod data_loss;
 mod diagnosis;
+mod etcd_alerts;
 mod etcd_limits;
 mod failover;
 mod feed;
