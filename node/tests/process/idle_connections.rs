@@ -60,8 +60,5 @@ async fn every_port_evicts_idle_connections_for_a_newcomer<W: Workload>() {
             "{address} kept the oldest connection"
         );
     }
-    assert!(
-        node.log()
-            .contains("new ones replace those that have sent nothing")
-    );
+    assert!(node.log().contains("new ones replace idle ones"));
 }
