@@ -44,6 +44,7 @@ async fn compare(limit_mib: u64, scale: usize) -> Result<()> {
         compared += usize::from(theirs.is_ok());
         let ours = if theirs.is_ok() { ours } else { Ok(()) };
         if let Err(error) = ours.and(node.await_empty_shares().await) {
+            eprintln!("{}", node.log());
             failures.push(format!("{load:?}: {error:#}"));
         }
     }

@@ -23,6 +23,9 @@ use crate::shares::ZeoShares;
 pub(crate) struct Pools {
     pub(crate) shares: ZeoShares,
     pub(crate) replies: Budget,
+    /// The part of `replies` that batches of small replies may take. Those cannot be built again, so they
+    /// must leave room for any turn, or a paused client would lose its connection to it.
+    pub(crate) batches: Pool,
     requests: Pool,
     large_requests: Pool,
     pub(crate) drafts: Pool,
@@ -44,6 +47,7 @@ impl Pools {
         Self {
             shares,
             replies: Budget::new(move || shares.replies),
+            batches: Pool::new(shares.replies / 5),
             requests: Pool::new(shares.requests),
             large_requests: Pool::new(shares.large_requests),
             drafts: Pool::new(shares.drafts),
@@ -69,6 +73,15 @@ impl Pools {
             return Err(ObjectsRefused::Contended);
         }
         Ok(())
+    }
+
+    /// Other memory for a request whose sender has paused, so that it blocks no other request. It leaves
+    /// room for a huge transaction beside ordinary ones.
+    pub(crate) fn set_aside(&self, bytes: usize) -> Option<Share> {
+        let taken = self.objects.units as usize - self.objects.free.available_permits();
+        let fits = (taken * UNRESERVED_BYTES + bytes) as u64 <= self.shares.objects / 8;
+        let mut share = Share::default();
+        (fits && self.objects.try_grow(&mut share, bytes)).then_some(share)
     }
 
     /// The pool for a request of `bytes`; `None` if it needs no reservation.
@@ -172,6 +185,5 @@ impl Pool {
                 break;
             }
         }
-        Limit::SlowClient.record(None);
     }
 }

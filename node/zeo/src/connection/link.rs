@@ -1,21 +1,20 @@
 //! A connection's socket, with its buffers and its encoding.
 
-use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, OptionFuture};
-use standby_interface::Stream;
 use standby_interface::budget::Turn;
+use standby_interface::{Limit, Stream};
 use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
 use standby_zeo_store::Committed;
 use tokio::io::AsyncReadExt as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::Outcome;
 use super::output::{Meter, Metered, Output, Sink, Stopped};
 use crate::errors::Failure;
-use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
+use crate::limits::{MESSAGE_OVERHEAD_BYTES, SUSPENSION_MAX, UNRESERVED_BYTES};
 use crate::pools::{Pools, Share};
 
 pub(super) struct Link {
@@ -44,6 +43,10 @@ enum InputState {
         share: Share,
         progress: Instant,
     },
+    /// The sender has paused, and the request has left its pool.
+    SetAside {
+        share: Share,
+    },
     Complete {
         _share: Share,
     },
@@ -69,7 +72,8 @@ impl Link {
         self.decoder = Decoder::new(encoding);
     }
 
-    /// Waits for more input, after [`Link::next_frame`] has found no complete frame. Cancel safe.
+    /// Waits for more input, after [`Link::next_frame`] has found no complete frame. It may return
+    /// without any. Cancel safe.
     pub(super) async fn read(&mut self) -> Outcome {
         self.reserve_input().await;
         let unfilled = UNRESERVED_BYTES.saturating_sub(self.input.len());
@@ -85,12 +89,18 @@ impl Link {
                     biased;
                     read = read => read,
                     Some(()) = OptionFuture::from(pool.map(|pool| pool.expire(*progress))) => {
-                        Err(io::ErrorKind::TimedOut.into())
+                        return self.set_input_aside();
                     }
                 };
                 *progress = Instant::now();
                 read
             }
+            Some(LargeInput {
+                state: InputState::SetAside { .. },
+                ..
+            }) => timeout(SUSPENSION_MAX, read)
+                .await
+                .unwrap_or_else(|elapsed| Err(elapsed.into())),
             _ => read.await,
         };
         match read {
@@ -98,6 +108,18 @@ impl Link {
             Ok(_) => Ok(()),
             Err(error) => Err(Failure::Closed(format!("cannot read: {error}"))),
         }
+    }
+
+    /// Gives the pool's memory to the waiting requests, or fails if there is no other for this one.
+    fn set_input_aside(&mut self) -> Outcome {
+        if let Some(large) = &mut self.large_input
+            && let Some(share) = self.memory.set_aside(large.size)
+        {
+            large.state = InputState::SetAside { share };
+            return Ok(());
+        }
+        Limit::SlowClient.record(None);
+        Err(Failure::Closed("cannot read: timed out".to_owned()))
     }
 
     /// Frees the memory of a large request that has been handled.
@@ -138,7 +160,7 @@ impl Link {
         let frame = frame::split(&mut self.input, max_bytes).map_err(invalid)?;
         if frame.is_some()
             && let Some(LargeInput { state, .. }) = &mut self.large_input
-            && let InputState::Reading { share, .. } = state
+            && let InputState::Reading { share, .. } | InputState::SetAside { share } = state
         {
             *state = InputState::Complete {
                 _share: std::mem::take(share),
@@ -225,7 +247,8 @@ impl Link {
 
     pub(super) async fn flush(&mut self) -> Outcome {
         self.invalidation_bytes = 0;
-        let large_input = self.large_input.as_ref();
+        let is_in_pool = |large: &&LargeInput| !matches!(large.state, InputState::SetAside { .. });
+        let large_input = self.large_input.as_ref().filter(is_in_pool);
         let mut sink = Sink {
             stream: &mut self.stream,
             request_pool: large_input.and_then(|large| self.memory.for_request(large.size)),
@@ -237,3 +260,6 @@ impl Link {
 fn invalid(error: impl std::fmt::Display) -> Failure {
     Failure::Protocol(format!("invalid message: {error}"))
 }
+
+#[cfg(test)]
+mod tests;

@@ -31,7 +31,7 @@ use crate::errors::Failure;
 use crate::limits::{
     BATCH_BYTES, MESSAGE_OVERHEAD_BYTES, SUSPENSION_MAX, TURN_TIMEOUT, UNRESERVED_BYTES,
 };
-use crate::pools::{Pool, Pools};
+use crate::pools::{Pool, Pools, Share};
 
 /// Appends messages to a buffer, and gives the same bytes each time. It may block.
 pub(super) type Build = Arc<dyn Fn(&mut Meter, &mut BytesMut) -> Metered + Send + Sync>;
@@ -109,6 +109,9 @@ pub(super) struct Output {
     parts: VecDeque<Part>,
     /// Covers the buffer while there are no parts.
     memory: Reservation,
+    /// Counts the buffer among the batches until it has been written.
+    batch: Share,
+    pools: Arc<Pools>,
     client: Client,
     writing: Arc<Writing>,
     _registration: Registration,
@@ -167,7 +170,7 @@ pub(super) struct Sink<'a> {
 }
 
 impl Output {
-    pub(super) fn new(memory: &Pools) -> Self {
+    pub(super) fn new(memory: &Arc<Pools>) -> Self {
         let writing = Arc::new(Writing {
             unsent: Mutex::default(),
             aborted: memory.shares.is_limited.then(CancellationToken::new),
@@ -177,6 +180,8 @@ impl Output {
             buffer: BytesMut::new(),
             parts: VecDeque::new(),
             memory: memory.replies.reservation(),
+            batch: Share::default(),
+            pools: Arc::clone(memory),
             client: memory.replies.client(),
             _registration: memory.replies.register(holder),
             writing,
@@ -186,10 +191,13 @@ impl Output {
     /// Reserves memory for adding `bytes` to the buffer, and returns whether they fit.
     pub(super) fn has_room(&mut self, bytes: usize) -> bool {
         let total = self.buffer.len() + bytes;
-        let reserved = 2 * total.next_multiple_of(UNRESERVED_BYTES) as u64;
+        let rounded = total.next_multiple_of(UNRESERVED_BYTES);
+        let reserved = 2 * rounded as u64;
         self.parts.is_empty()
             && (total <= UNRESERVED_BYTES
-                || (total <= BATCH_BYTES && self.memory.try_grow_to(reserved, Priority::Low)))
+                || (total <= BATCH_BYTES
+                    && self.pools.batches.try_grow(&mut self.batch, rounded)
+                    && self.memory.try_grow_to(reserved, Priority::Low)))
     }
 
     /// Reserves memory for a full batch if there is any, and returns how much may be added.
@@ -246,6 +254,7 @@ impl Output {
     }
 
     pub(super) async fn flush(&mut self, sink: &mut Sink<'_>, encoding: Encoding) -> Outcome {
+        let _batch = std::mem::take(&mut self.batch);
         while let Some(part) = self.parts.pop_front() {
             let build: Build = match part {
                 Part::Encoded(bytes) => {
@@ -438,7 +447,10 @@ impl Writing {
         let result = tokio::select! {
             biased;
             result = write, if !is_aborted() => result,
-            () = expired => Err(io::ErrorKind::TimedOut.into()),
+            () = expired => {
+                Limit::SlowClient.record(None);
+                Err(io::ErrorKind::TimedOut.into())
+            }
             () = aborted => {
                 Limit::SlowClient.record(None);
                 Err(io::Error::other("the client reads too slowly, and memory is short"))

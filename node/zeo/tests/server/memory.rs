@@ -63,6 +63,27 @@ async fn stalled_loads_make_way_and_continue_later() {
 }
 
 #[tokio::test]
+async fn paused_batches_leave_room_for_a_large_reply() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let large = store_large(&mut client).await;
+    let small = vec![7; 240_000];
+    client.commit(&[(Oid(2), Tid::ZERO, &small)]).await.unwrap();
+    let mut paused = Vec::new();
+    for _ in 0..30 {
+        let mut other = node.client().await;
+        let request = other.request("loadBefore", (Oid(2), Tid::MAX));
+        other.flush().await.unwrap();
+        paused.push((other, request));
+    }
+    assert!(data(&mut client, X).await.unwrap() == large);
+    for (mut other, request) in paused {
+        let reply = other.reply(request).await.unwrap();
+        assert!(Revision::from_reply(&reply).unwrap().unwrap().data == small);
+    }
+}
+
+#[tokio::test]
 async fn transactions_without_buffers_are_staged_in_small_pieces() {
     let node = Node::start();
     let content: Vec<u8> = (0..=250).cycle().take(300_000).collect();
