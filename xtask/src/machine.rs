@@ -124,6 +124,11 @@ pub fn prepare_install() -> Result<()> {
     {
         bail!("this command needs {program} in PATH");
     }
+    prepare_push()
+}
+
+/// Installs the program that pushes images.
+pub fn prepare_push() -> Result<()> {
     install_missing(&[("skopeo", "skopeo")])
 }
 

@@ -224,6 +224,9 @@ fn e2e_tests(jobs: &mut Jobs, scenarios: &TestBinary, options: &Options) -> Resu
     if tests.iter().any(|name| name == "zeo_zope") {
         machine::prepare_browser()?;
     }
+    if tests.iter().any(|name| name == "registry_install") {
+        machine::prepare_push()?;
+    }
     // Unless the user chooses, the longer tiers run on the pinned version of Kubernetes.
     let is_pinned = tier != "core" && std::env::var_os(PROGRAMS).is_none();
     if !tests.is_empty() {
