@@ -467,7 +467,9 @@ impl Config {
             ),
             ("--feed-listen", self.feed_listen.map(ListenAddress::Tcp)),
         ];
-        for (flag, address) in addresses {
+        let members = self.member_addresses().into_iter();
+        let members = members.map(|address| ("--member-listen", Some(address)));
+        for (flag, address) in addresses.into_iter().chain(members) {
             if let Some(address) = address {
                 let checked = self.check_address(&address);
                 checked.map_err(|what| format!("{flag} is {address}: {what}"))?;

@@ -1,6 +1,7 @@
 //! The probe port: plain HTTP for the kubelet and Prometheus, and role streams for relays. Liveness
 //! never depends on other machines, and readiness reflects the node's role.
 
+mod read_delay;
 mod role_stream;
 
 use std::sync::Arc;

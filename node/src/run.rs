@@ -110,6 +110,8 @@ async fn serve<I: Interface>(
     let redirect = bypasses.clone().run(service_delay);
     tasks.spawn(shutdown.clone().run_until_cancelled_owned(redirect));
     let sources = engine.report_sources(&ports);
+    let reads = Arc::clone(&sources.read_delay).run(engine.replication());
+    tasks.spawn(shutdown.clone().run_until_cancelled_owned(reads));
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);
@@ -144,6 +146,7 @@ async fn serve<I: Interface>(
         client_port: ports.client,
         read_only_port: ports.read_only,
         ha_port: ports.ha,
+        member_ports: ports.members,
         registry,
         standalone: config.standalone,
         departures,
@@ -305,6 +308,10 @@ impl<I: Interface> Engine<I> {
             ListenAddress::Unix(_) => None,
         };
         let shared = Arc::clone(&self.shared);
+        let first_member = ports.members.first().and_then(number);
+        let member_port =
+            move || first_member.filter(|_| shared.interface.forwards.load(Ordering::Relaxed));
+        let shared = Arc::clone(&self.shared);
         let view = self.handles.view.clone();
         let node = self.node.clone();
         let is_synchronous = move || {
@@ -319,6 +326,8 @@ impl<I: Interface> Engine<I> {
             client_port: number(&ports.client),
             forwarding_port: ports.ha.as_ref().and_then(number),
             read_port: ports.read_only.as_ref().and_then(number),
+            member_port: Box::new(member_port),
+            read_delay: Arc::default(),
             is_candidate: !self.shared.feed.never_promoted,
             is_readable: Box::new(move || shared.is_readable()),
             is_synchronous: Box::new(is_synchronous),

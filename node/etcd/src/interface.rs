@@ -129,6 +129,7 @@ impl Interface for Etcd {
         let host = parts.host;
         let ha_port = parts.ha_port.map(|port| HaPort {
             port,
+            member_ports: parts.member_ports,
             tls,
             host: Arc::clone(&host),
             close_signals: self.ha_signals.clone(),

@@ -182,6 +182,8 @@ pub struct ServeParts<O> {
     pub read_only_port: Option<Port>,
     /// The port of `--ha-listen`, which serves every request in any role.
     pub ha_port: Option<Port>,
+    /// The ports of `--member-listen`, which do the same.
+    pub member_ports: Vec<Port>,
     /// The TLS configuration, unless the client ports are plaintext.
     pub tls: Option<TlsSource>,
     /// The registry that `/metrics` exposes.

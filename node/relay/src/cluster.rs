@@ -2,15 +2,18 @@
 //! whose connections are reset.
 
 mod detour;
+mod member_ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Instant;
 
+pub use self::member_ports::Lag;
+use self::member_ports::MemberPorts;
 use crate::address::NodeAddress;
 use crate::limits::{
-    DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, NODES_MAX, REFUSED_FOR, SILENCE, SWITCHOVER_GRACE,
-    SWITCHOVER_SILENCE,
+    DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, MEMBER_PORTS, NODES_MAX, REFUSED_FOR, SILENCE,
+    SWITCHOVER_GRACE, SWITCHOVER_SILENCE,
 };
 use crate::report::Report;
 
@@ -19,10 +22,31 @@ use crate::report::Report;
 pub enum Access {
     ReadWrite,
     ReadOnly,
+    /// Everything, at the node of the member port with this index.
+    Member(usize),
 }
 
 impl Access {
-    pub const ALL: [Self; 2] = [Self::ReadWrite, Self::ReadOnly];
+    pub const COUNT: usize = 2 + MEMBER_PORTS;
+
+    pub fn all() -> impl Iterator<Item = Self> {
+        [Self::ReadWrite, Self::ReadOnly]
+            .into_iter()
+            .chain(Self::members())
+    }
+
+    pub fn members() -> impl Iterator<Item = Self> {
+        (0..MEMBER_PORTS).map(Self::Member)
+    }
+
+    /// Its position in [`Access::all`].
+    pub fn index(self) -> usize {
+        match self {
+            Self::ReadWrite => 0,
+            Self::ReadOnly => 1,
+            Self::Member(port) => 2 + port,
+        }
+    }
 }
 
 /// Why the connections to a node are reset.
@@ -34,6 +58,8 @@ pub enum Reset {
     Replaced,
     /// The address no longer belongs to the cluster.
     Removed,
+    /// The node does not finish the requests of a member port, while the primary does.
+    Stalled,
 }
 
 /// Something that happened at a node's address.
@@ -79,6 +105,8 @@ struct Node {
     refused_at: Option<Instant>,
     /// Since when every report has said that the node is in contact with its primary.
     follows_since: Option<Instant>,
+    /// When the current process was last behind the primary.
+    lagged_at: Option<Instant>,
 }
 
 impl Node {
@@ -95,6 +123,7 @@ impl Node {
             reused_at: None,
             refused_at: None,
             follows_since: None,
+            lagged_at: None,
         }
     }
 
@@ -116,6 +145,13 @@ impl Node {
                 let clusters = self.cluster().zip(report.cluster.as_deref());
                 if clusters.is_some_and(|(before, after)| before != after) {
                     self.reused_at = Some(now);
+                }
+                if self
+                    .report
+                    .as_ref()
+                    .is_some_and(|last| last.run != report.run)
+                {
+                    self.lagged_at = None;
                 }
                 let since = self.follows_since.filter(|_| self.is_reachable());
                 self.follows_since = report.follows.then(|| since.unwrap_or(now));
@@ -149,6 +185,7 @@ pub struct Cluster {
     primary_reported_at: Option<Instant>,
     /// Since when a primary has been reachable without interruption.
     primary_reachable_since: Option<Instant>,
+    member_ports: MemberPorts,
 }
 
 impl Cluster {
@@ -161,6 +198,7 @@ impl Cluster {
             reached_at: None,
             primary_reported_at: None,
             primary_reachable_since: None,
+            member_ports: MemberPorts::default(),
         }
     }
 
@@ -183,6 +221,8 @@ impl Cluster {
 
     /// Records an event. It is ignored if the address has expired.
     pub fn record(&mut self, address: NodeAddress, event: Event, now: Instant) {
+        // After a pause of the relay itself, the first report must not make all other nodes seem quiet.
+        self.track_reference(now);
         let Some(node) = self.nodes.get_mut(&address) else {
             return;
         };
@@ -196,6 +236,7 @@ impl Cluster {
             }
         }
         self.track_primary(now);
+        self.bind_member_ports(now);
     }
 
     /// The addresses to follow.
@@ -243,6 +284,7 @@ impl Cluster {
             Access::ReadWrite if self.is_cut_off_from_primary(now) => self.detours(now),
             Access::ReadWrite => Vec::from_iter(self.primary().map(|node| (node, node.client()))),
             Access::ReadOnly => self.readable(now),
+            Access::Member(port) => Vec::from_iter(self.member_destination(port)),
         }
     }
 
@@ -282,7 +324,7 @@ impl Cluster {
     /// Why the connections to a node must be reset, if they must. A slow or stopped node keeps them
     /// until it has a successor. So does one that has stepped down and still answers: it finishes
     /// or forwards their requests, and then closes them itself. A change of primary does not
-    /// concern read-only clients.
+    /// concern read-only clients, nor those of member ports.
     pub fn reset(&self, address: NodeAddress, access: Access, now: Instant) -> Option<Reset> {
         let is_ours = |node: &&Node| node.cluster().is_none() || self.has_our_id(node);
         let Some(node) = self.nodes.get(&address).filter(is_ours) else {
@@ -293,10 +335,13 @@ impl Cluster {
             now - node.reported_at >= SWITCHOVER_SILENCE
                 || (claims_role && now - since >= SWITCHOVER_GRACE)
         });
-        if is_replaced && access == Access::ReadWrite {
-            Some(Reset::Replaced)
-        } else {
-            node.silent.then_some(Reset::Silent)
+        match access {
+            Access::ReadWrite if is_replaced => Some(Reset::Replaced),
+            _ if node.silent => Some(Reset::Silent),
+            Access::Member(_) if self.lag(address, now) == Some(Lag::Stalled) => {
+                Some(Reset::Stalled)
+            }
+            _ => None,
         }
     }
 

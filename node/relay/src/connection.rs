@@ -1,5 +1,6 @@
 //! One client connection: held until a node answers, and then relayed to it.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -7,13 +8,13 @@ use std::time::{Duration, Instant};
 use standby_slots::Slot;
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::address::NodeAddress;
 use crate::cluster::{Access, Event};
 use crate::limits::{
     ABANDONED_AFTER, ABANDONED_CHECK_INTERVAL, CONNECT_PAUSE_MAX, CONNECT_PAUSE_MIN,
-    CONNECT_TIMEOUT, REFUSAL_WITHIN,
+    CONNECT_TIMEOUT, PACING_PERIOD, REFUSAL_WITHIN,
 };
 use crate::metrics::Reason;
 use crate::pipe::{self, End};
@@ -122,6 +123,7 @@ async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstrea
         let wanted = match route.access {
             Access::ReadWrite => "primary",
             Access::ReadOnly => "node with a read-only port",
+            Access::Member(_) => "node for a member port",
         };
         tracing::warn!(
             reachable_nodes = state.metrics().reachable_nodes,
@@ -167,6 +169,9 @@ async fn connect_to_node(
             destination.address.set_port(port);
         }
         let attempt = async {
+            if let Some(since) = destination.paced_since {
+                pace(since).await;
+            }
             let connected = connect(&destination).await;
             if let Err(error) = &connected {
                 *failure = Some(format!("{}: {error}", destination.address));
@@ -191,6 +196,14 @@ async fn connect_to_node(
             }
         }
     }
+}
+
+/// Waits until a random moment of the period that began at `since`. Unlike a rate for each relay, this
+/// also spreads the connections of hundreds of sidecars.
+async fn pace(since: Instant) {
+    let [share, ..] = RandomState::new().hash_one(()).to_le_bytes();
+    let due = since + PACING_PERIOD * u32::from(share) / u32::from(u8::MAX);
+    sleep_until(due.into()).await;
 }
 
 fn choose(destinations: &[Destination], rotation: usize) -> Option<Destination> {

@@ -1,5 +1,5 @@
 //! The relay: a TCP proxy on the client's host that follows a cluster's primary, and for ZEO's
-//! read-only clients its replicas.
+//! read-only clients its replicas. Its member ports lead etcd clients to one node each.
 //!
 //! `cluster` decides, without I/O, where connections go and when they are reset. The relay is only
 //! a shortcut: a node that is not the primary acknowledges nothing, whatever reaches it.

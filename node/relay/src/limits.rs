@@ -56,6 +56,31 @@ pub const DETOUR_AFTER: Duration = Duration::from_secs(2);
 /// How long the primary must answer again before clients are asked to leave a detour.
 pub const DETOUR_ENDS_AFTER: Duration = Duration::from_secs(10);
 
+/// The number of member ports.
+pub const MEMBER_PORTS: usize = 3;
+/// How long a node's read may wait, or the node be quiet, before it counts as stalled.
+pub const STALLED_MEMBER: Duration = Duration::from_millis(1_500);
+/// The median duration of reads from which a node counts as slow, if that is also
+/// [`SLOW_MEMBER_FACTOR`] times the primary's.
+pub const SLOW_MEMBER_MS: u64 = 100;
+/// See [`SLOW_MEMBER_MS`].
+pub const SLOW_MEMBER_FACTOR: u64 = 4;
+/// A node is prompt while its reports and reads take less than this. Followers are compared
+/// with it once it has been prompt for as long, which gives them time to find a new primary.
+pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
+/// How long the primary must be prompt before no follower's median counts the time spent waiting for it.
+pub const MEDIANS_SETTLE: Duration = Duration::from_secs(3);
+/// How long a node that was stalled or slow gets no port. Without clients it may only seem fast.
+pub const MEMBER_EXCLUDED_FOR: Duration = Duration::from_secs(30);
+/// The period over which a returning node gets the held connections. It is half of the time that
+/// gRPC allows for connecting.
+pub const PACING_PERIOD: Duration = Duration::from_secs(10);
+/// How much earlier another port must have been bound for its clients to count as served.
+pub const PACING_LEAD: Duration = Duration::from_secs(1);
+/// The least time for which a member port holds a connection. It exceeds gRPC's longest attempt,
+/// because a client that is reset backs off, and then misses its node's return.
+pub const MEMBER_HOLD_MIN: Duration = Duration::from_mins(3);
+
 /// A reader that leaves a replica sooner than this has probably refused it, as ZEO does with a
 /// server that is behind its cache.
 pub const REFUSAL_WITHIN: Duration = Duration::from_secs(1);

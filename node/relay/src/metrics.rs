@@ -11,16 +11,18 @@ pub enum Reason {
     HoldTimeout,
     Limit,
     Memory,
+    Stalled,
 }
 
 /// The label value of each [`Reason`], in order.
-const REASONS: [&str; 6] = [
+const REASONS: [&str; 7] = [
     "silent",
     "replaced",
     "removed",
     "hold_timeout",
     "limit",
     "memory",
+    "stalled",
 ];
 
 impl Reason {
@@ -35,6 +37,7 @@ pub struct Metrics {
     pub has_primary: bool,
     pub is_cut_off: bool,
     pub reachable_nodes: usize,
+    pub bound_member_ports: usize,
     pub connections: usize,
     pub connections_limit: usize,
     pub held: usize,
@@ -67,6 +70,11 @@ impl fmt::Display for Metrics {
                 self.reachable_nodes,
             ),
             (
+                "standby_relay_bound_member_ports",
+                "Member ports that lead to a node.",
+                self.bound_member_ports,
+            ),
+            (
                 "standby_relay_connections",
                 "Open client connections, including held ones.",
                 self.connections,
@@ -78,7 +86,7 @@ impl fmt::Display for Metrics {
             ),
             (
                 "standby_relay_held_connections",
-                "Client connections that wait for a primary.",
+                "Client connections that wait for a node.",
                 self.held,
             ),
         ] {

@@ -27,6 +27,16 @@ pub struct Options {
     #[arg(long, env = "STANDBY_RELAY_ZEO_LISTEN", value_name = "ADDRESS:PORT")]
     pub zeo_listen: Option<SocketAddr>,
 
+    /// Three listen addresses for etcd clients that list them all (comma-separated). Each leads to a
+    /// different node, whatever its role. Disabled unless given.
+    #[arg(
+        long,
+        env = "STANDBY_RELAY_MEMBER_LISTEN",
+        value_name = "ADDRESS:PORT",
+        value_delimiter = ','
+    )]
+    pub member_listen: Vec<SocketAddr>,
+
     /// The cluster's nodes and their client port, usually the headless Service NAME-nodes. Repeat
     /// the flag or use commas for several names or addresses. The probe port defaults to 2382.
     #[arg(

@@ -11,10 +11,13 @@ use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
 
 /// The byte that requests a report. No HTTP request starts with it.
 pub const PING: u8 = 0x05;
-/// The byte that follows a ping when the relay is about to stop, or ends a detour through the node.
-/// The node then asks the clients that are connected from the relay's address to reconnect. Older
-/// nodes take it for a ping.
+/// The byte that follows a ping when the relay is about to stop, ends a detour through the node, or
+/// finds it slow. The node then asks the clients that are connected from the relay's address to
+/// reconnect. Older nodes take it for a ping.
 pub const STOPPING: u8 = 0x04;
+/// The byte that follows a ping while the relay has clients on its member ports. The node then
+/// measures the delays in [`Member`]. Older nodes take it for a ping.
+pub const MEASURE: u8 = 0x06;
 /// The name and value of the header with which a node offers role streams.
 pub const FEATURE_HEADER: (&str, &str) = ("standby-role-stream", "1");
 /// The request for a node's readiness. HTTP/1.1 gets through proxies that refuse 1.0.
@@ -51,8 +54,22 @@ pub struct Report {
     /// Whether the node is a follower that is in contact with its primary.
     #[serde(default)]
     pub follows: bool,
+    /// How the node serves the clients of member ports, once it does.
+    pub member: Option<Member>,
     /// Whether this report answers a ping.
     pub reply: bool,
+}
+
+/// A node's service for the clients of member ports. The delays are those of its own linearizable
+/// reads, which wait for whatever a client's requests wait for: the primary, the disk and the CPU.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// The port to connect to.
+    pub port: u16,
+    /// How long the current read has been waiting.
+    pub waiting_ms: u64,
+    /// The median duration of the latest reads.
+    pub median_ms: u64,
 }
 
 /// A node's response to [`READINESS_REQUEST`].

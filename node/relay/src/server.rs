@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::Access;
 use crate::connection::Route;
-use crate::limits::{ACCEPT_PAUSE, SHUTDOWN_DELAY};
+use crate::limits::{ACCEPT_PAUSE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY};
 use crate::metrics::Reason;
 use crate::options::Options;
 use crate::probe::Probes;
@@ -31,6 +31,8 @@ pub struct Listeners {
     pub readers: Option<TcpListener>,
     /// The port of `--zeo-listen`.
     pub zeo_clients: Option<TcpListener>,
+    /// The ports of `--member-listen`, of which there are none or three.
+    pub members: Vec<TcpListener>,
     /// The port of `--probe-listen`.
     pub probes: Option<TcpListener>,
 }
@@ -43,7 +45,11 @@ pub async fn serve(
     listeners: Listeners,
     terminate: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let state = Arc::new(State::new(options.cluster_id.clone(), options.memory_limit));
+    let state = Arc::new(State::new(
+        options.cluster_id.clone(),
+        options.memory_limit,
+        !listeners.members.is_empty(),
+    ));
     let connections_max = options.max_connections as usize;
     state.count(|metrics| metrics.connections_limit = connections_max);
     let terminating = CancellationToken::new();
@@ -71,8 +77,12 @@ pub async fn serve(
         terminating.cancel();
         clients.drain().await;
     };
+    let members = listeners.members.into_iter().enumerate();
+    let members =
+        members.map(|(index, port)| clients.serve_port(Some(port), PortKind::Member(index)));
     let accept_all = async {
         tokio::join!(
+            futures::future::join_all(members),
             clients.serve_port(Some(listeners.clients), PortKind::Clients),
             clients.serve_port(listeners.zeo_clients, PortKind::ZeoClients),
             clients.serve_port(listeners.readers, PortKind::Readers),
@@ -91,6 +101,7 @@ enum PortKind {
     Clients,
     ZeoClients,
     Readers,
+    Member(usize),
 }
 
 struct Clients<'a> {
@@ -111,10 +122,12 @@ impl Clients<'_> {
             PortKind::Clients => (Access::ReadWrite, None),
             PortKind::ZeoClients => (Access::ReadWrite, zeo_port),
             PortKind::Readers => (Access::ReadOnly, None),
+            PortKind::Member(index) => (Access::Member(index), None),
         };
         let is_unneeded = async {
             let serves_zeo = zeo_port? == self.state.client_port().await;
-            (serves_zeo == (kind == PortKind::Clients)).then_some(())
+            let is_for_etcd = matches!(kind, PortKind::Clients | PortKind::Member(_));
+            (serves_zeo == is_for_etcd).then_some(())
         };
         tokio::select! {
             () = self.accept(&listener, access, port) => {}
@@ -130,6 +143,9 @@ impl Clients<'_> {
             rotation: usize::try_from(RandomState::new().hash_one(()) >> 32).unwrap_or_default(),
             hold_timeout: Duration::from_millis(self.options.hold_timeout_ms.into()),
         };
+        if matches!(access, Access::Member(_)) {
+            route.hold_timeout = route.hold_timeout.max(MEMBER_HOLD_MIN);
+        }
         loop {
             route.rotation = route.rotation.wrapping_add(1);
             match listener.accept().await {

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
 use crate::backlog::Backlogs;
-use crate::cluster::{Access, Cluster, Event, Reset};
+use crate::cluster::{Access, Cluster, Event, Lag, Reset};
 use crate::limits::{CONNECTING_MAX, WARNING_INTERVAL};
 use crate::metrics::{Metrics, Reason};
 
@@ -34,7 +34,7 @@ pub struct Link {
     /// Whether the next ping must ask the node to make the relay's clients reconnect.
     announces_stop: AtomicBool,
     /// The current group of relayed connections, indexed by [`Access`].
-    connections: [Mutex<Arc<ConnectionGroup>>; 2],
+    connections: [Mutex<Arc<ConnectionGroup>>; Access::COUNT],
 }
 
 /// Relayed connections that are reset together.
@@ -113,25 +113,27 @@ impl Link {
 
     /// Registers a relayed connection to the node.
     pub fn register(&self, access: Access) -> Registration {
-        let group = Arc::clone(&self.connections[access as usize].lock());
+        let group = Arc::clone(&self.connections[access.index()].lock());
         group.open.fetch_add(1, Ordering::Relaxed);
         Registration { group }
     }
 
     pub fn has_connections(&self) -> bool {
-        Access::ALL
-            .iter()
-            .any(|access| self.connections(*access) > 0)
+        Access::all().any(|access| self.connections(access) > 0)
+    }
+
+    fn has_member_connections(&self) -> bool {
+        Access::members().any(|access| self.connections(access) > 0)
     }
 
     fn connections(&self, access: Access) -> usize {
-        let group = self.connections[access as usize].lock();
+        let group = self.connections[access.index()].lock();
         group.open.load(Ordering::Relaxed)
     }
 
     fn reset_connections(&self, access: Access) {
         // Later connections join a new group.
-        let group = std::mem::take(&mut *self.connections[access as usize].lock());
+        let group = std::mem::take(&mut *self.connections[access.index()].lock());
         group.reset.cancel();
     }
 }
@@ -141,11 +143,15 @@ impl Link {
 pub struct Destination {
     pub link: Arc<Link>,
     pub address: SocketAddr,
+    /// The start of the period over which connections are spread, if they are.
+    pub paced_since: Option<Instant>,
 }
 
 impl PartialEq for Destination {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.link, &other.link) && self.address == other.address
+        Arc::ptr_eq(&self.link, &other.link)
+            && self.address == other.address
+            && self.paced_since == other.paced_since
     }
 }
 
@@ -157,6 +163,8 @@ struct Inner {
     unwatched: Vec<Arc<Link>>,
     /// The followers that may have clients which took a detour.
     detours: BTreeSet<NodeAddress>,
+    /// The slow nodes whose clients have been asked to leave.
+    slow: BTreeSet<NodeAddress>,
     metrics: Metrics,
     warned_at: Option<Instant>,
 }
@@ -165,23 +173,30 @@ struct Inner {
 #[derive(Debug)]
 pub struct State {
     pub backlogs: Backlogs,
+    has_member_ports: bool,
     inner: Mutex<Inner>,
     /// The nodes for new connections, indexed by [`Access`].
-    destinations: [watch::Sender<Vec<Destination>>; 2],
+    destinations: [watch::Sender<Vec<Destination>>; Access::COUNT],
     /// The nodes' port for read-write clients, once one has named it.
     client_port: watch::Sender<Option<u16>>,
     links_added: Notify,
 }
 
 impl State {
-    pub fn new(cluster_id: Option<String>, memory_limit: Option<u64>) -> Self {
+    pub fn new(
+        cluster_id: Option<String>,
+        memory_limit: Option<u64>,
+        has_member_ports: bool,
+    ) -> Self {
         Self {
+            has_member_ports,
             backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),
                 links: BTreeMap::new(),
                 unwatched: Vec::new(),
                 detours: BTreeSet::new(),
+                slow: BTreeSet::new(),
                 metrics: Metrics::default(),
                 warned_at: None,
             }),
@@ -203,6 +218,14 @@ impl State {
         self.inner.lock().cluster.is_quiet(address, Instant::now())
     }
 
+    pub fn has_member_connections(&self) -> bool {
+        let inner = self.inner.lock();
+        inner
+            .links
+            .values()
+            .any(|link| link.has_member_connections())
+    }
+
     pub fn isolation(&self) -> Option<&'static str> {
         self.inner.lock().cluster.isolation(Instant::now())
     }
@@ -216,7 +239,7 @@ impl State {
 
     /// The nodes for new connections. With [`Access::ReadWrite`], it is the primary or a detour.
     pub fn destinations(&self, access: Access) -> watch::Receiver<Vec<Destination>> {
-        self.destinations[access as usize].subscribe()
+        self.destinations[access.index()].subscribe()
     }
 
     /// Notifies the nodes that this relay is stopping, so that they ask its clients to reconnect.
@@ -271,9 +294,16 @@ impl State {
         {
             self.client_port.send_replace(Some(port));
         }
-        for access in Access::ALL {
+        inner.leave_slow_nodes(now);
+        inner.metrics.bound_member_ports = 0;
+        for access in Access::all() {
             let current = inner.destinations(access, now);
-            let published = &self.destinations[access as usize];
+            match access {
+                Access::Member(_) if !self.has_member_ports => continue,
+                Access::Member(_) => inner.metrics.bound_member_ports += current.len(),
+                Access::ReadWrite | Access::ReadOnly => {}
+            }
+            let published = &self.destinations[access.index()];
             if *published.borrow() == current {
                 continue;
             }
@@ -287,6 +317,10 @@ impl State {
                     tracing::info!(%address, "found the primary");
                 }
                 (Access::ReadWrite, None) => tracing::info!("no primary; holding new connections"),
+                (Access::Member(index), destination) => {
+                    let address = destination.map(|to| to.address.to_string());
+                    tracing::info!(port = index + 1, address, "updated a member port");
+                }
                 (Access::ReadOnly, _) => {}
             }
             published.send_replace(current);
@@ -297,9 +331,17 @@ impl State {
 impl Inner {
     fn destinations(&self, access: Access, now: Instant) -> Vec<Destination> {
         let destinations = self.cluster.destinations(access, now).into_iter();
+        let paced_since = match access {
+            Access::Member(port) => self.cluster.paced_since(port),
+            Access::ReadWrite | Access::ReadOnly => None,
+        };
         let with_link = |(node, address)| {
             let link = Arc::clone(self.links.get(&node)?);
-            Some(Destination { link, address })
+            Some(Destination {
+                link,
+                address,
+                paced_since,
+            })
         };
         destinations.filter_map(with_link).collect()
     }
@@ -334,9 +376,22 @@ impl Inner {
         });
     }
 
+    /// Asks the clients of a slow node to reconnect. Its port then holds them, so they use the others.
+    fn leave_slow_nodes(&mut self, now: Instant) {
+        let is_slow = |node: &NodeAddress| self.cluster.lag(*node, now) == Some(Lag::Slow);
+        self.slow.retain(is_slow);
+        for (address, link) in &self.links {
+            if link.has_member_connections() && is_slow(address) && self.slow.insert(*address) {
+                tracing::warn!(%address, "moving clients away from a node that is slower than the primary");
+                link.announce_stop();
+            }
+        }
+    }
+
     fn reset_connections(&mut self, now: Instant) {
         let links = self.links.values();
-        for (link, access) in links.flat_map(|link| Access::ALL.map(|access| (link, access))) {
+        for (link, access) in links.flat_map(|link| Access::all().map(move |access| (link, access)))
+        {
             let connections = link.connections(access);
             let reset = self.cluster.reset(link.address, access, now);
             let reason = match reset.filter(|_| connections > 0) {
@@ -344,6 +399,7 @@ impl Inner {
                 Some(Reset::Silent) => Reason::Silent,
                 Some(Reset::Replaced) => Reason::Replaced,
                 Some(Reset::Removed) => Reason::Removed,
+                Some(Reset::Stalled) => Reason::Stalled,
             };
             link.reset_connections(access);
             self.metrics.count_resets(reason, connections);

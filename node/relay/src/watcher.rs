@@ -15,7 +15,7 @@ use crate::limits::{
     HOST_CHECK_TIMEOUT, MESSAGE_BYTES_MAX, PING_INTERVAL, POLL_INTERVAL_HOLDING, REDIAL_PAUSE,
     REPLY_TIMEOUT,
 };
-use crate::report::{PING, READINESS_REQUEST, Readiness, Report, STOPPING};
+use crate::report::{MEASURE, PING, READINESS_REQUEST, Readiness, Report, STOPPING};
 use crate::state::{Link, State};
 
 type Lines = FramedRead<TcpStream, LinesCodec>;
@@ -128,12 +128,10 @@ impl Watcher {
 
     async fn ping(&self, lines: &mut Lines) -> io::Result<()> {
         let ping = self.link.next_ping();
-        let message: &[u8] = if self.link.take_stop_announcement() {
-            &[PING, STOPPING]
-        } else {
-            &[PING]
-        };
-        lines.get_mut().write_all(message).await?;
+        let mut message = vec![PING];
+        message.extend(self.link.take_stop_announcement().then_some(STOPPING));
+        message.extend(self.state.has_member_connections().then_some(MEASURE));
+        lines.get_mut().write_all(&message).await?;
         loop {
             let report = receive(lines).await?.ok_or(ErrorKind::UnexpectedEof)?;
             let is_reply = report.reply;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use rustix::process::{Resource, getrlimit};
 use standby_interface::cgroup_memory_limit;
-use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX, MEMORY_MIN_BYTES};
+use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX, MEMBER_PORTS, MEMORY_MIN_BYTES};
 use standby_relay::{Listeners, Options};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -90,7 +90,15 @@ async fn serve(options: Options) -> anyhow::Result<()> {
     let optional = |flag, address: Option<SocketAddr>| {
         address.map(|address| listen(flag, address)).transpose()
     };
+    let members = options.member_listen.iter();
+    let count = members.len();
+    ensure!(
+        [0, MEMBER_PORTS].contains(&count),
+        "--member-listen must have {MEMBER_PORTS} addresses, but has {count}"
+    );
+    let members = members.map(|address| listen("--member-listen", *address));
     let listeners = Listeners {
+        members: members.collect::<Result<_, _>>()?,
         clients: listen("--listen", options.listen)?,
         readers: optional("--read-listen", options.read_listen)?,
         zeo_clients: optional("--zeo-listen", options.zeo_listen)?,

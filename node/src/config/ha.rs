@@ -1,4 +1,4 @@
-//! Whether and where an etcd node opens its HA port.
+//! Whether and where an etcd node opens its HA port and its member ports.
 
 use standby_interface::{InterfaceOptions as _, ListenAddress};
 
@@ -6,6 +6,9 @@ use super::{Config, InterfaceName};
 
 /// The default port. It needs no flag, because a new flag would roll every existing pod.
 const HA_PORT: u16 = 2384;
+/// A relay needs only one of these. But where a node stands in for a relay, some network plugins need
+/// each port of the Service to have the same number on both.
+const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
 
 impl Config {
     /// The listen address of the HA port, if the node has one.
@@ -25,10 +28,28 @@ impl Config {
         address.map(ListenAddress::Tcp)
     }
 
+    /// The listen addresses of the member ports.
+    #[must_use]
+    pub fn member_addresses(&self) -> Vec<ListenAddress> {
+        let listen = &self.etcd.listen;
+        let addresses = match self.ha_address() {
+            Some(ListenAddress::Tcp(ha))
+                if listen.ha_listen.is_none() && listen.member_listen.is_empty() =>
+            {
+                MEMBER_PORTS.map(|port| (ha.ip(), port).into()).to_vec()
+            }
+            _ => listen.member_listen.clone(),
+        };
+        addresses.into_iter().map(ListenAddress::Tcp).collect()
+    }
+
     pub(super) fn check_ha(&self) -> Result<(), String> {
         if self.etcd.listen.ha_listen.is_some() && self.ha_address().is_none() {
             let flags = "--standalone or --never-promote";
             return Err(format!("--ha-listen cannot be used with {flags}"));
+        }
+        if !self.etcd.listen.member_listen.is_empty() && self.ha_address().is_none() {
+            return Err("--member-listen needs an HA port; see --ha-listen".to_owned());
         }
         Ok(())
     }

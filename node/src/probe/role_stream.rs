@@ -2,18 +2,20 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
 use standby_interface::{Bypasses, Departures, Role, RoleInfo, Slot};
 use standby_relay::limits::NODES_MAX;
-use standby_relay::report::{Report, STOPPING};
+use standby_relay::report::{MEASURE, Report, STOPPING};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
+use super::read_delay::ReadDelay;
 use crate::limits::{PROBE_CONNECTION_MS, ROLE_STREAMS_FILES_DIVISOR, ROLE_STREAMS_MAX};
 use crate::peers::dialer::Addresses;
 
@@ -33,6 +35,10 @@ pub struct ReportSources {
     pub forwarding_port: Option<u16>,
     /// The port for read-only clients.
     pub read_port: Option<u16>,
+    /// Returns one of the member ports, once they are open.
+    pub member_port: Box<dyn Fn() -> Option<u16> + Send + Sync>,
+    /// How long the requests on those ports wait.
+    pub read_delay: Arc<ReadDelay>,
     /// Whether the node may become primary.
     pub is_candidate: bool,
     /// Returns whether the node has data to serve.
@@ -95,6 +101,9 @@ impl RoleStreams {
         if pings.contains(&STOPPING) {
             self.departures.announce(stream.peer_addr()?.ip());
         }
+        if pings.contains(&MEASURE) && (self.sources.member_port)().is_some() {
+            self.sources.read_delay.request();
+        }
         if is_open {
             let report = self.describe(&role.borrow_and_update().clone(), reply);
             let mut line = serde_json::to_vec(&report)?;
@@ -122,6 +131,7 @@ impl RoleStreams {
             synchronous,
             read_port: (self.sources.read_port).filter(|_| is_readable && !synchronous),
             follows: info.role == Role::Follower && info.primary_alive,
+            member: (self.sources.member_port)().map(|port| self.sources.read_delay.report(port)),
             reply,
         }
     }

@@ -32,6 +32,8 @@ pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
         client_port: None,
         forwarding_port: None,
         read_port: None,
+        member_port: Box::new(|| None),
+        read_delay: Arc::default(),
         is_candidate: true,
         is_readable: Box::new(|| true),
         is_synchronous: Box::new(|| false),

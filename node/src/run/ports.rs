@@ -24,6 +24,7 @@ pub(super) struct Ports {
     pub(super) client: Port,
     pub(super) read_only: Option<Port>,
     pub(super) ha: Option<Port>,
+    pub(super) members: Vec<Port>,
     pub(super) peer: Option<TcpListener>,
     pub(super) control: Option<TcpListener>,
     pub(super) probe: Option<TcpListener>,
@@ -40,6 +41,10 @@ impl Ports {
         let ha = ha
             .map(|address| reserve("--ha-listen", &address))
             .transpose()?;
+        let members = config.member_addresses().into_iter();
+        let members = members
+            .map(|address| reserve("--member-listen", &address))
+            .collect::<Result<_, _>>()?;
         let mut peer = None;
         let mut control = None;
         let mut probe = None;
@@ -59,6 +64,7 @@ impl Ports {
             client,
             read_only,
             ha,
+            members,
             peer,
             control,
             probe,

@@ -41,7 +41,7 @@ pub struct NodeProcess {
     cluster_id: ClusterId,
     interface: Interface,
     never_promoted: bool,
-    ports: [u16; 7],
+    ports: [u16; 8],
     /// The certificate directory and the `--client-tls` value; `None` disables TLS.
     tls: Option<(PathBuf, &'static str)>,
     flags: Vec<String>,
@@ -133,7 +133,7 @@ impl NodeProcess {
         logs: &Path,
         cluster_id: &ClusterId,
     ) -> anyhow::Result<Self> {
-        let mut ports = [0; 7];
+        let mut ports = [0; 8];
         for port in &mut ports {
             *port = free_port()?;
         }
@@ -256,6 +256,12 @@ impl NodeProcess {
         format!("127.0.0.1:{}", self.ports[6])
     }
 
+    /// The address of an etcd node's member port.
+    #[must_use]
+    pub fn member_address(&self) -> String {
+        format!("127.0.0.1:{}", self.ports[7])
+    }
+
     /// The URL of the HA port; empty if the node has none.
     #[must_use]
     pub fn ha_url(&self) -> String {
@@ -321,6 +327,7 @@ impl NodeProcess {
         if !self.ha_url().is_empty() {
             // A variable instead of a flag, because tests also start builds that predate the port.
             command.env("STANDBY_HA_LISTEN", self.ha_address());
+            command.env("STANDBY_MEMBER_LISTEN", self.member_address());
         }
         let child = command
             .args(["--name", &self.name, "--cluster-id", &self.cluster_id.0])

@@ -38,6 +38,16 @@ impl LoopbackCluster {
         relay.wait_for("has_primary", 1).await?;
         Ok(relay)
     }
+
+    /// Starts a relay with member ports, and returns their addresses once each leads to a node.
+    pub async fn start_member_relay(&self, flags: &[&str]) -> anyhow::Result<(Relay, [String; 3])> {
+        let ports = [free_port()?, free_port()?, free_port()?];
+        let addresses = ports.map(|port| format!("127.0.0.1:{port}"));
+        let listen = format!("--member-listen={}", addresses.join(","));
+        let relay = self.start_relay(&[flags, &[&listen]].concat()).await?;
+        relay.wait_for("bound_member_ports", 3).await?;
+        Ok((relay, addresses))
+    }
 }
 
 impl Relay {

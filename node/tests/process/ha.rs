@@ -341,6 +341,10 @@ async fn a_promoted_node_asks_only_the_clients_of_the_service_to_reconnect() {
     client(&cluster, 1).await;
     let address = cluster.node(1).ha_address();
     let named = tokio::spawn(await_goaway(address.clone(), "node-1.db-nodes:2384"));
+    let member = tokio::spawn(await_goaway(
+        cluster.node(1).member_address(),
+        "db-relay:2385",
+    ));
     let shared = tokio::spawn(await_goaway(address, "db-ha:2379"));
     cluster.kill(0).expect("the node is running");
     take_over(&mut cluster, 1, 2).await;
@@ -349,6 +353,7 @@ async fn a_promoted_node_asks_only_the_clients_of_the_service_to_reconnect() {
     let put = client(&cluster, 1).await.put("k", "", None).await;
     put.expect("the port stays open");
     assert!(!named.is_finished());
+    assert!(!member.is_finished());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

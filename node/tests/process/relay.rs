@@ -1,5 +1,6 @@
 //! The relay in front of real nodes.
 
+mod member_ports;
 mod mock;
 mod process;
 mod transport;

@@ -16,6 +16,16 @@ pub struct ListenOptions {
     #[arg(long, env = "STANDBY_HA_LISTEN", value_name = "ADDRESS:PORT")]
     pub ha_listen: Option<SocketAddr>,
 
+    /// Listen addresses for the clients of a relay's member ports (comma-separated). They serve what
+    /// the HA port does. Default: ports 2385 to 2387 if the HA port has its default.
+    #[arg(
+        long,
+        env = "STANDBY_MEMBER_LISTEN",
+        value_name = "ADDRESS:PORT",
+        value_delimiter = ','
+    )]
+    pub member_listen: Vec<SocketAddr>,
+
     /// With --standalone: comma-separated URLs to listen on, in place of --client-listen. The
     /// schemes are http, https, unix and unixs, and one port may have both http and https.
     #[arg(long, env = "STANDBY_LISTEN_CLIENT_URLS", value_name = "URLS")]

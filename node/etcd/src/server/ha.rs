@@ -18,6 +18,9 @@ use crate::state::Outcome;
 pub struct HaPort {
     /// Its address.
     pub port: Port,
+    /// Further addresses, for clients that are connected to every node. A primary does not ask those to
+    /// move to a follower.
+    pub member_ports: Vec<Port>,
     /// `None` for plaintext.
     pub tls: Option<EndpointTls>,
     /// Connects to the primary.
@@ -41,23 +44,32 @@ impl HaPort {
         if opened.is_none() {
             return Ok(());
         }
-        let listener = self.port.listen();
-        let endpoint = Endpoint {
-            listener: listener.map_err(|error| format!("--ha-listen: {error}"))?,
-            tls: self.tls,
-            traffic: Traffic::All,
+        let listen = |flag: &str, port: &Port| -> Result<Endpoint, ServeError> {
+            Ok(Endpoint {
+                listener: port.listen().map_err(|error| format!("{flag}: {error}"))?,
+                tls: self.tls.clone(),
+                traffic: Traffic::All,
+            })
         };
+        let endpoint = listen("--ha-listen", &self.port)?;
+        let connections = client_port.sibling(self.close_signals.clone());
+        let member_connections = client_port.sibling(self.close_signals);
+        let mut serving = Vec::new();
+        for port in &self.member_ports {
+            let endpoint = listen("--member-listen", port)?;
+            serving.push(member_connections.serve(endpoint, service.clone(), shutdown.clone()));
+        }
         self.host.set_forwarding();
         // Scripts written for etcd wait for this text.
         tracing::info!(address = %self.port.address(), "ready to serve client requests on the HA port");
-        let connections = client_port.sibling(self.close_signals);
         let role = node.replication().role();
         let members = move || node.replication().status().members;
         let stable_for = Duration::from_millis(HA_REBALANCE_AFTER_MS) + self.service_delay;
         let rebalancing =
             rebalance_when_stable(role, stable_for, members, connections.rebalance.clone());
         let _rebalancing = AbortOnDropHandle::new(tokio::spawn(rebalancing));
-        connections.serve(endpoint, service, shutdown).await;
+        serving.push(connections.serve(endpoint, service, shutdown));
+        futures::future::join_all(serving).await;
         Ok(())
     }
 }

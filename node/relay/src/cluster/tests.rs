@@ -3,6 +3,7 @@ use std::time::Duration;
 use super::*;
 
 mod detour;
+mod member_ports;
 mod readers;
 
 fn address(node: u8) -> NodeAddress {

@@ -1,7 +1,10 @@
 use super::*;
 
 fn probes() -> Probes {
-    Probes::new(Arc::new(State::new(None, None)), CancellationToken::new())
+    Probes::new(
+        Arc::new(State::new(None, None, false)),
+        CancellationToken::new(),
+    )
 }
 
 #[test]
