@@ -212,6 +212,16 @@ impl Managed {
         self.world.api.up = false;
     }
 
+    /// Lets the API server answer again, and leaves all other faults in place.
+    pub fn start_api(&mut self) {
+        self.world.api.up = true;
+    }
+
+    /// How often a suspended leader has resumed.
+    pub fn resumptions(&self) -> u64 {
+        self.world.report.leadership_resumed
+    }
+
     /// Ends all faults.
     pub fn heal(&mut self) {
         self.world.clear_faults();

@@ -136,6 +136,9 @@ impl<W: Workload> World<W> {
             sent: self.now,
         };
         self.api.calls.insert(id, pending);
+        if self.operators[which].is_suspended() && matches!(purpose, Purpose::Actor(..)) {
+            return self.fail_actor_calls(which);
+        }
         self.schedule(limit, Event::ApiTimeout(id));
         let site = self.api_site();
         if self.net.is_blocked(host, site) || self.net.loses(host, site, &mut self.rng) {
@@ -159,6 +162,17 @@ impl<W: Workload> World<W> {
             after += self.rng.below(SECOND);
         }
         self.schedule(after, Event::ApiCall(id, Box::new(call)));
+    }
+
+    /// Ends a suspended operator's calls, other than the election's. Those already sent may still take effect.
+    pub(crate) fn fail_actor_calls(&mut self, which: usize) {
+        let ids: Vec<u64> = (self.api.calls.iter())
+            .filter(|(_, call)| call.which == which && matches!(call.purpose, Purpose::Actor(..)))
+            .map(|(id, _)| *id)
+            .collect();
+        for id in ids {
+            self.schedule(0, Event::ApiResponse(id, Box::new(Response::Unavailable)));
+        }
     }
 
     /// Handles a call, even if its caller has timed out.

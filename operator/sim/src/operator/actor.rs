@@ -171,7 +171,8 @@ impl<W: Workload> World<W> {
 
     /// Requests a pass.
     pub fn wake(&mut self, which: usize) {
-        if !self.operators[which].leading && !self.profile.early_takeover {
+        let operator = &self.operators[which];
+        if !operator.leading && !operator.is_suspended() && !self.profile.early_takeover {
             return;
         }
         let Some(actor) = self.actor(which).filter(|actor| !actor.woken) else {
@@ -223,6 +224,8 @@ impl<W: Workload> World<W> {
         }
         if self.operators[which].leading {
             self.start_pass(which);
+        } else if self.operators[which].is_suspended() {
+            self.withdraw_commands(which);
         } else {
             self.monitor(which);
         }

@@ -76,7 +76,17 @@ impl<W: Workload> World<W> {
         })
     }
 
+    /// Suspends a leader that may yet resume. Any other starts again without its state.
     fn leadership_lost(&mut self, which: usize) {
+        let now = self.operator_now(which);
+        let operator = &mut self.operators[which];
+        if operator.election.suspend(&operator.name, now) {
+            operator.leading = false;
+            self.note(|| format!("operator {which} is suspended"));
+            self.fail_actor_calls(which);
+            self.wake(which);
+            return self.schedule_election(which, 0);
+        }
         self.report.leadership_lost += 1;
         let again = self.rng.between(SECOND, 3 * SECOND);
         self.kill_operator(which, Some(again));
@@ -106,11 +116,17 @@ impl<W: Workload> World<W> {
                 return self.elect(which);
             }
             (Purpose::WriteLease(sent), Response::Written(version)) => {
+                let was_suspended = operator.election.is_suspended();
                 operator
                     .election
                     .record_write(&name, &version.to_string(), &times, sent, now);
                 operator.lease_version = Some(version);
-                if !operator.leading {
+                if was_suspended {
+                    operator.leading = true;
+                    self.note(|| format!("operator {which} resumes"));
+                    self.report.leadership_resumed += 1;
+                    self.wake(which);
+                } else if !operator.leading {
                     operator.leading = true;
                     if let Some(actor) = &mut operator.actor {
                         actor.take_over();
@@ -140,6 +156,9 @@ impl<W: Workload> World<W> {
                 self.schedule_election(which, wait.0);
             }
             Verdict::Renew => {
+                self.schedule_election(which, LEASE_RETRY_MS * MS);
+            }
+            _ if operator.election.is_suspended() => {
                 self.schedule_election(which, LEASE_RETRY_MS * MS);
             }
             _ => self.schedule_election(which, times.retry_every.0),

@@ -148,6 +148,11 @@ impl Operator {
         }
     }
 
+    /// Whether it has stopped leading, but keeps its state.
+    pub fn is_suspended(&self) -> bool {
+        self.election.is_suspended()
+    }
+
     /// When the process resumes, if it is paused.
     pub fn resumes_at(&self, now: Time) -> Option<Time> {
         (self.up && self.paused_until > now).then_some(self.paused_until)

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use standby_core::Micros;
 use standby_core::feed::{Source, SourceKind};
-use standby_operator_core::model::NodeFacts;
+use standby_operator_core::model::{NodeFacts, NodeRole};
 use standby_operator_core::reconciler::limits::NODE_CONNECT_MS;
 use standby_operator_core::reconciler::{self, Commands, NodeCommands, NodeLink, Session};
 
@@ -189,6 +189,25 @@ impl<W: Workload> World<W> {
         }
         for pod in changed {
             self.send_commands(which, &pod);
+        }
+    }
+
+    /// Stops commanding the nodes. The primary's session is reopened, so that it no longer relies on
+    /// this operator.
+    pub(super) fn withdraw_commands(&mut self, which: usize) {
+        let Some(actor) = self.actor(which) else {
+            return;
+        };
+        let mut primaries = Vec::new();
+        for (pod, stream) in &mut actor.streams {
+            let had_view = std::mem::take(&mut stream.commands).push.is_some();
+            let role = stream.link.report().map(|report| report.role);
+            if had_view && role == Some(NodeRole::Primary) {
+                primaries.push(pod.clone());
+            }
+        }
+        for pod in primaries {
+            self.reconnect(which, &pod);
         }
     }
 

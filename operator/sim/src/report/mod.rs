@@ -106,6 +106,8 @@ pub struct Report {
     pub leadership_acquired: u64,
     /// Times an operator lost the leadership.
     pub leadership_lost: u64,
+    /// Times that a suspended leader resumed with its state.
+    pub leadership_resumed: u64,
     /// Node processes that exited.
     pub process_exits: u64,
     /// Volumes permanently lost.
@@ -213,6 +215,7 @@ impl Report {
         self.superseded += other.superseded;
         self.leadership_acquired += other.leadership_acquired;
         self.leadership_lost += other.leadership_lost;
+        self.leadership_resumed += other.leadership_resumed;
         self.process_exits += other.process_exits;
         self.volumes_lost += other.volumes_lost;
         self.discards += other.discards;
@@ -282,6 +285,7 @@ impl Report {
                 "processEnds": self.process_exits, "volumesLost": self.volumes_lost,
                 "volumesGivenUp": self.discards, "snapshots": self.snapshots,
                 "operatorsCameToLead": self.leadership_acquired, "operatorsLostTheLead": self.leadership_lost,
+                "operatorsResumed": self.leadership_resumed,
                 "heals": self.heals, "longestHealSeconds": crate::time::seconds(self.longest_heal),
             },
             "feed": {"entries": self.feed_entries, "snapshots": self.feed_snapshots},

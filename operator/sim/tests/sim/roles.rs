@@ -3,6 +3,7 @@
 //! `SIM_SEEDS=N` sets the number of seeds of each test, and `SIM_VERBOSE=1` prints every event.
 
 mod slow_nodes;
+mod suspension;
 mod two_standbys;
 
 use standby_sim::{Layout, Managed};
