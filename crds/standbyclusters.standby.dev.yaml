@@ -1169,6 +1169,9 @@ spec:
                     - Direct
                     - PreferSameNode
                     type: string
+                  memberPorts:
+                    description: Adds the ports 2385 to 2387, each of which leads to a different node, including the standby. A client that lists all three fails over without reconnecting, and spreads its reads. Needs the interface Etcd, and three nodes that can become primary.
+                    type: boolean
                   mode:
                     description: Where relays run.
                     enum:

@@ -25,6 +25,9 @@ rollout:
   # How long the first cluster, and each wave, must stay Ready before the next ones start.
   soak: 5m
 
+# Even out the primaries over zones and hosts after an outage, with one switchover at a time.
+rebalancePrimaries: false
+
 # Requests of storage nodes whose StandbyCluster has no spec.resources; 0 for none. A change restarts
 # no pod, and applies when a pod is next created.
 nodeRequests:

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kube::Client;
 use kube::runtime::events::Reporter;
 use parking_lot::Mutex;
+use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::spec::validate::Settings;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore};
@@ -66,6 +67,8 @@ pub struct Context {
     pub wakers: Wakers,
     /// The slots of an upgrade of the node image.
     pub admissions: Admissions,
+    /// Where the clusters have their roles.
+    pub balance: Mutex<Balance<Key>>,
     /// This replica's role in the election.
     pub leadership: Arc<Leadership>,
     /// The hosts on which nodes are reachable.

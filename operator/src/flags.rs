@@ -40,6 +40,9 @@ pub struct Flags {
     /// take it.
     #[arg(long, env = "STANDBY_ROLLOUT_SOAK", default_value = "5m", value_parser = duration)]
     pub rollout_soak: Micros,
+    /// Even out the clusters' primaries over zones and hosts, with one switchover at a time.
+    #[arg(long, env = "STANDBY_REBALANCE_PRIMARIES")]
+    pub rebalance_primaries: bool,
     /// How many seconds more than usual a change to a Service may take to reach every host; at most
     /// 15. Nodes and relays that leave a Service keep serving that much longer. Applies to new pods.
     #[arg(long, env = "STANDBY_SERVICE_DELAY_SECONDS", default_value_t = 0,

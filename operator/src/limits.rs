@@ -76,6 +76,8 @@ pub const TASK_PING_MS: u64 = 2_000;
 pub const REAPPLY_PER_CLUSTER_MS: u64 = 2_000;
 /// Interval between writes of a status in which only log indexes have changed.
 pub const STATUS_INTERVAL_MS: u64 = 10_000;
+/// How long a change of roles may wait for a batch to write it to the status.
+pub const STATUS_OVERDUE_MS: u64 = 1_000;
 /// The same while a node resyncs. Each write also logs the progress.
 pub const STATUS_INTERVAL_RESYNC_MS: u64 = 3_000;
 /// Minimum time between attempts to adopt the same objects.

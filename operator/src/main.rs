@@ -20,6 +20,7 @@ use anyhow::{Context as _, bail};
 use clap::Parser;
 use kube::runtime::events::Reporter;
 use kube::{Api, Client, Config};
+use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_nodes::{self as nodes, clock};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -241,6 +242,7 @@ fn context(
         caches,
         wakers: Wakers::default(),
         admissions: admissions::Admissions::default(),
+        balance: Balance::new(flags.rebalance_primaries).into(),
         leadership,
         reachability: Arc::default(),
         reporter,

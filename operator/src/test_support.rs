@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use standby_api::names;
 use standby_api::v1alpha1::StandbyCluster;
+use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -134,6 +135,7 @@ pub fn context_of(client: Client, caches: Caches) -> Context {
         caches,
         wakers: Wakers::default(),
         admissions: Admissions::default(),
+        balance: Balance::new(false).into(),
         events: Arc::new(Semaphore::new(1)),
         metrics: Arc::new(Metrics::new().expect("metrics")),
         readiness: Arc::new(Readiness::default()),

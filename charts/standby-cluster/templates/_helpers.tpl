@@ -37,3 +37,13 @@ annotations:
 {{- define "standby-cluster.port" -}}
 {{- ternary 8100 2379 (eq (toString .Values.spec.interface) "Zeo") -}}
 {{- end -}}
+
+{{/* The addresses that clients list, separated by commas. */}}
+{{- define "standby-cluster.endpoints" -}}
+{{- $host := printf "%s.%s.svc" (include "standby-cluster.service" .) .Release.Namespace -}}
+{{- if dig "relay" "memberPorts" false (include "standby-cluster.spec" . | fromYaml) -}}
+{{- printf "%[1]s:2385,%[1]s:2386,%[1]s:2387" $host -}}
+{{- else -}}
+{{- printf "%s:%s" $host (include "standby-cluster.port" .) -}}
+{{- end -}}
+{{- end -}}

@@ -105,16 +105,27 @@
 {{- else if eq .Values.preset "plaintext" -}}
 {{- $_ := set $tls "client" "Disabled" -}}
 {{- end -}}
-{{- if and (kindIs "map" $spec.relay) (not (hasKey $spec.relay "fallback")) (ne (toString $spec.relay.mode) "Sidecar") -}}
+{{- if kindIs "map" $spec.relay -}}
+{{- $defaults := dict -}}
+{{- if ne (toString $spec.relay.mode) "Sidecar" -}}
+{{- $_ := set $defaults "fallback" "Direct" -}}
+{{- end -}}
+{{- if and $isKamaji (ge (int ($spec.instances | default 3)) 3) -}}
+{{- $_ := set $defaults "memberPorts" true -}}
+{{- end -}}
 {{- /* An upgrade does not change how the clients of an existing relay are routed. */ -}}
 {{- $existing := false -}}
 {{- if .Release.IsUpgrade -}}
 {{- $existing = dig "spec" "relay" false (lookup "standby.dev/v1alpha1" "StandbyCluster" .Release.Namespace $name) -}}
 {{- end -}}
-{{- if not (kindIs "map" $existing) -}}
-{{- $_ := set $spec.relay "fallback" "Direct" -}}
-{{- else if $existing.fallback -}}
-{{- $_ := set $spec.relay "fallback" $existing.fallback -}}
+{{- range $field, $default := $defaults -}}
+{{- $value := $default -}}
+{{- if kindIs "map" $existing -}}
+{{- $value = get $existing $field -}}
+{{- end -}}
+{{- if and $value (not (hasKey $spec.relay $field)) -}}
+{{- $_ := set $spec.relay $field $value -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- if $tls -}}

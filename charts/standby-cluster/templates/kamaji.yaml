@@ -50,7 +50,17 @@ metadata:
 spec:
   secretName: {{ $name }}-kamaji-server
   duration: 8760h
+  {{- /* ECDSA takes a node less CPU time for a handshake. An existing certificate keeps its key type. */}}
+  {{- $existing := dict }}
+  {{- if .Release.IsUpgrade }}
+  {{- $existing = lookup "cert-manager.io/v1" "Certificate" $namespace (printf "%s-kamaji-server" $name) }}
+  {{- end }}
+  {{- if or (not $existing) (eq (dig "spec" "privateKey" "algorithm" "" $existing) "ECDSA") }}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
+  usages: [digital signature, server auth]
+  {{- else }}
   usages: [digital signature, key encipherment, server auth]
+  {{- end }}
   dnsNames:
     - localhost
     {{- range $suffix := list "relay" "ha" "rw" "ro" "r" }}
@@ -108,7 +118,9 @@ metadata:
 spec:
   driver: etcd
   endpoints:
-    - {{ include "standby-cluster.service" . }}.{{ $namespace }}.svc:2379
+    {{- range splitList "," (include "standby-cluster.endpoints" .) }}
+    - {{ . }}
+    {{- end }}
   tlsConfig:
     certificateAuthority:
       certificate:

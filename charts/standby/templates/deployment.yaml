@@ -65,6 +65,10 @@ spec:
               value: {{ dig "maxConcurrent" 5 $rollout | quote }}
             - name: STANDBY_ROLLOUT_SOAK
               value: {{ dig "soak" "5m" $rollout | quote }}
+            {{- if .Values.rebalancePrimaries }}
+            - name: STANDBY_REBALANCE_PRIMARIES
+              value: "true"
+            {{- end }}
             {{- $requests := .Values.nodeRequests | default dict }}
             - name: STANDBY_NODE_CPU_REQUEST
               value: {{ dig "cpu" "100m" $requests | toJson | trimAll "\"" | quote }}

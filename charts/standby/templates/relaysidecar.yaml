@@ -58,6 +58,10 @@ spec:
             '--probe-listen=0.0.0.0:' + string(23820 + position),
             '--max-connections=20000'
           ]),
+          'env': dyn([{
+            'name': 'STANDBY_RELAY_MEMBER_LISTEN',
+            'value': ['2385', '2386', '2387'].map(port, '127.0.0.' + string(position + 1) + ':' + port).join(',')
+          }]),
           'startupProbe': dyn({
             'httpGet': dyn({'path': dyn('/livez'), 'port': dyn(23820 + position)}),
             'periodSeconds': dyn(1),

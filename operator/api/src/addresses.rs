@@ -9,6 +9,8 @@ pub const SUFFIX_FORWARDING: &str = "-ha";
 pub const SUFFIX_NODES: &str = "-nodes";
 /// The suffix of the per-host relay's Service and `DaemonSet`.
 pub const SUFFIX_RELAY: &str = "-relay";
+/// The ports that `spec.relay.memberPorts` adds to `NAME-relay`.
+pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
 
 /// The Service `NAME-ha`.
 #[must_use]

@@ -1,6 +1,7 @@
 //! Integration tests of the operator core, built as one binary to keep link time low.
 
 mod backups;
+mod balance;
 mod chart;
 mod docs;
 mod fleet;

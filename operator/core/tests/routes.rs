@@ -227,6 +227,7 @@ fn with_missing_relays(routing: Routing) -> Observation {
     let mut observation = forwarding();
     observation.cluster.relay = Some(RelayFacts {
         routing,
+        has_member_ports: false,
         uncovered: Some(["a", "b", "c", "d", "windows"].map(host).to_vec()),
         hosts: Some(RelayHosts {
             desired: 9,

@@ -11,7 +11,8 @@ use standby_api::v1alpha1::StandbyCluster;
 pub struct Addresses {
     /// `HOST:PORT` of each Service.
     pub services: Vec<String>,
-    /// The URL of each node that forwards, for a client that takes a list of endpoints.
+    /// For a client that takes a list of endpoints, the URLs of the member ports, or else of each node
+    /// that forwards.
     pub endpoints: Vec<String>,
 }
 
@@ -36,8 +37,12 @@ impl Addresses {
             endpoints
                 .extend(hosts.map(|host| profile.url(spec.tls.client, &format!("{host}:{port}"))));
         }
-        if spec.relay.is_some() {
+        if let Some(settings) = &spec.relay {
             let relay = addresses::relay_name(&name);
+            if settings.member_ports == Some(true) {
+                let url = |port| profile.url(spec.tls.client, &format!("{relay}:{port}"));
+                endpoints = addresses::MEMBER_PORTS.map(url).into();
+            }
             services.push(format!("{relay}:{writes}"));
             services.extend(profile.read_only_port.map(|port| format!("{relay}:{port}")));
         }

@@ -106,6 +106,16 @@ fn container(cluster: &StandbyCluster, node: &Container, id: Option<&str>, posit
     ];
     let read_only = profile.read_only_port;
     args.extend(read_only.map(|port| format!("--read-listen={address}:{port}")));
+    if cluster
+        .spec
+        .relay
+        .as_ref()
+        .and_then(|relay| relay.member_ports)
+        == Some(true)
+    {
+        let members = addresses::MEMBER_PORTS.map(|port| format!("{address}:{port}"));
+        args.push(format!("--member-listen={}", members.join(",")));
+    }
     args.extend(id.map(|id| format!("--cluster-id={id}")));
     let name = match position {
         0 => "standby-relay".to_owned(),

@@ -16,6 +16,7 @@ use crate::context::Context;
 use crate::controller::actor::Actor;
 use crate::controller::apply::{finalizers, status};
 use crate::k8s::cache::Change;
+use crate::k8s::call::BACKGROUND;
 use crate::key::Key;
 use crate::leader::leadership::Role;
 use crate::limits::ms;
@@ -141,6 +142,7 @@ impl Actors {
         self.known.remove(&key);
         self.context.wakers.forget(&key);
         self.context.reachability.forget(&key);
+        self.context.balance.lock().forget(&key);
         if self.context.caches.cluster(&key).is_none() {
             self.context.metrics.forget(&key);
         } else if !self.stop.is_cancelled() {
@@ -168,10 +170,7 @@ async fn supervise(
         && let Some(Ok(resource)) = context.caches.cluster(key)
     {
         let stalled = after_internal_error(&resource, &panic.0, context.clock.moment().wall);
-        let report = async {
-            context.metrics.record_status(key, &stalled);
-            status::write(context, key, &stalled).await
-        };
+        let report = status::write(context, key, &stalled, BACKGROUND);
         // This step is contained too, because the stored status may be what caused the panic.
         if let Ok(Err(error)) = contain(Box::pin(report)).await {
             warn!(%error, "cannot mark the cluster as stalled");

@@ -45,6 +45,11 @@ pub struct Relay {
     /// cannot connect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fallback: Option<RelayFallback>,
+    /// Adds the ports 2385 to 2387, each of which leads to a different node, including the
+    /// standby. A client that lists all three fails over without reconnecting, and spreads its
+    /// reads. Needs the interface Etcd, and three nodes that can become primary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member_ports: Option<bool>,
     /// An overlay for the relay's pods, in the form {metadata: {labels, annotations}, spec: POD
     /// SPEC}, for example to set nodeSelector, tolerations, or the resources of the container named
     /// relay. The operator refuses unknown fields and those that it owns.

@@ -90,11 +90,7 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
     {
         blockers.push(format!("{name} does not exist yet"));
     }
-    let first_primary = wanted
-        .iter()
-        .filter(|name| !observation.is_fenced(name))
-        .find_map(|name| observation.live_by_name(name));
-    match first_primary {
+    match first_primary(observation) {
         Some(report) if blockers.is_empty() => {
             let why = "there is no view, and every node reports a volume that never had one";
             Situation {
@@ -113,6 +109,23 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
             }
         }
     }
+}
+
+/// A restore gives only the first node its data. Without one, any node will do.
+fn first_primary(observation: &Observation) -> Option<&NodeReport> {
+    let mut candidates = (observation.cluster.wanted.iter())
+        .filter(|name| !observation.is_fenced(name))
+        .filter_map(|name| observation.live_by_name(name));
+    if observation.live_reports().any(restore::has_data) {
+        return candidates.next();
+    }
+    candidates.min_by_key(|report| {
+        let name = &report.node.name;
+        (
+            observation.preference_rank(name),
+            observation.cluster.primary_crowding(name),
+        )
+    })
 }
 
 /// The nodes whose volumes cannot hold an acknowledged write: their PVCs were created for this

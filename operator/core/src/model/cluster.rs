@@ -8,6 +8,7 @@ use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::backup::BootstrapFacts;
+use super::balance::{BalanceFacts, RoleCount};
 use super::relay::RelayFacts;
 use crate::limits;
 use crate::resources::{meta, pod};
@@ -43,6 +44,8 @@ pub struct ClusterFacts {
     pub bootstrap: Option<BootstrapFacts>,
     /// Set if the spec has a relay.
     pub relay: Option<RelayFacts>,
+    /// Where the other clusters have their roles.
+    pub balance: BalanceFacts,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -173,6 +176,23 @@ impl ClusterFacts {
         })
     }
 
+    /// The last criterion for making `node` the primary. Lower is better. A group may be far from the
+    /// clients, so its members come last however empty their hosts are.
+    pub(crate) fn primary_crowding(&self, node: &str) -> (GroupName, Option<RoleCount>) {
+        (
+            self.group_name_of(node),
+            self.balance.primaries.get(node).copied(),
+        )
+    }
+
+    /// Like [`Self::primary_crowding`], for a synchronous standby.
+    pub(crate) fn standby_crowding(&self, node: &str) -> (GroupName, Option<RoleCount>) {
+        (
+            self.group_name_of(node),
+            self.balance.standbys.get(node).copied(),
+        )
+    }
+
     /// Takes the pod hashes from `cluster`, whose history has changed.
     pub(crate) fn update_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.desired.set_pod_specs(cluster);
@@ -219,8 +239,10 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         bootstrap: BootstrapFacts::new(cluster, object.status.as_ref()),
         relay: cluster.relay.as_ref().map(|relay| RelayFacts {
             routing: relay.routing,
+            has_member_ports: relay.has_member_ports,
             ..RelayFacts::default()
         }),
+        balance: BalanceFacts::default(),
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         protected: cluster.protected,

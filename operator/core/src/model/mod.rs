@@ -3,6 +3,7 @@
 
 mod action;
 mod backup;
+mod balance;
 mod cluster;
 mod event;
 mod feed;
@@ -22,6 +23,7 @@ pub use action::{Action, Deferred, PlannedAction, Replacement};
 pub use backup::{
     ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
 };
+pub use balance::{BalanceFacts, Rebalancing, RoleCount};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, cluster_facts};
 pub use event::Event;
 pub use feed::{

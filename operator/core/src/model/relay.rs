@@ -7,6 +7,8 @@ use crate::spec::relay::Routing;
 pub struct RelayFacts {
     /// Where the Service leads a client.
     pub routing: Routing,
+    /// Whether the Service has member ports.
+    pub has_member_ports: bool,
     /// The hosts that have no ready relay, sorted. `None` until the relays' pods have been listed.
     pub uncovered: Option<Vec<HostWithoutRelay>>,
     /// `None` until Kubernetes has processed the `DaemonSet`.

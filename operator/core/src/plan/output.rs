@@ -59,6 +59,8 @@ pub struct Plan {
     pub groups: Vec<GroupPlan>,
     /// Reconcile again after this long even if nothing changes.
     pub requeue_after: Micros,
+    /// The cluster wants to get or keep the slot for evening out the primaries.
+    pub wants_rebalancing: bool,
 }
 
 /// The state of one replica group.
@@ -114,6 +116,7 @@ impl Plan {
             min_available: None,
             groups: Vec::new(),
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
+            wants_rebalancing: false,
         }
     }
 

@@ -183,7 +183,10 @@ impl<'a> Planner<'a> {
 
     /// Adds the promotion candidates and the administrator's options, and returns the plan.
     pub(super) fn finish(self) -> Plan {
+        let view = self.ctx.observation.view();
         Plan {
+            wants_rebalancing: view
+                .is_some_and(|view| switchover::emptier_node(self.ctx, view).is_some()),
             candidates: candidates::verdicts(self.ctx),
             leaving_standbys: self.situation.standbys_to_replace.clone(),
             options: manual_options(self.ctx, self.situation),

@@ -53,3 +53,10 @@ pub const EVENTS_REMEMBERED_MAX: usize = 256;
 /// How often commands are sent again. The node may have refused them, or a delayed push on an abandoned
 /// connection may have replaced its addresses and sources with older ones.
 pub const NODE_COMMAND_RETRY_MS: u64 = 5_000;
+
+/// How long a cluster may hold the slot for evening out the primaries.
+pub const REBALANCE_SLOT_MS: u64 = 60_000;
+/// The pause before the next cluster gets that slot, in which the last one's clients reconnect.
+pub const REBALANCE_PAUSE_MS: u64 = 10_000;
+/// The least time between two slots of one cluster, so that one that cannot move blocks no other.
+pub const REBALANCE_AGAIN_MS: u64 = 600_000;

@@ -11,6 +11,7 @@
 mod api_call;
 mod api_timeout;
 pub mod background;
+pub mod balance;
 mod endpoint;
 mod events;
 mod feed;

@@ -222,15 +222,12 @@ pub fn relay_primary(
     slice_family: Family,
     stand_ins: &[StandIn<'_>],
 ) -> EndpointSlice {
-    let profile = cluster.profile();
-    let mut slice = relay_slice(cluster, profile.read_write_port, slice_family, stand_ins);
-    let read_only = profile.read_only_port.map(|number| NamedPort {
-        name: relay::PORT_NAME_READ_ONLY,
-        number,
-    });
-    let ports = slice.ports.get_or_insert_default();
-    ports.extend(read_only.map(NamedPort::build));
-    slice
+    relay_slice(
+        cluster,
+        cluster.profile().read_write_port,
+        slice_family,
+        stand_ins,
+    )
 }
 
 /// Builds the slice that leads clients of `NAME-relay` to followers, if the interface forwards.
@@ -256,6 +253,9 @@ fn relay_slice(
     let service = addresses::relay_name(&cluster.name);
     let port = NamedPort::client(port);
     let mut slice = slice_of(cluster, &service, port, slice_family, [].iter());
+    let further = service::further_relay_ports(cluster);
+    let further = further.map(|(name, number)| NamedPort { name, number }.build());
+    slice.ports.get_or_insert_default().extend(further);
     let routing = cluster.relay.as_ref().map(|relay| relay.routing);
     let hint = |host: &&str| ForNode {
         name: (*host).to_owned(),

@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
-use super::{feed, limits, meta, relay};
+use super::{feed, limits, meta, relay, service};
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
@@ -105,8 +105,8 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
 
 /// The client ports that both the nodes and the relays have.
 fn relayed_ports(cluster: &ValidatedCluster) -> impl Iterator<Item = u16> {
-    let profile = cluster.profile();
-    std::iter::once(profile.read_write_port).chain(profile.read_only_port)
+    let further = service::further_relay_ports(cluster).map(|(_, port)| port);
+    std::iter::once(cluster.profile().read_write_port).chain(further)
 }
 
 /// The client ports of a node. A relay uses the forwarding port while it cannot reach the primary.

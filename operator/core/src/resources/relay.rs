@@ -27,7 +27,6 @@ use crate::spec::last_healthy::Revision;
 use crate::spec::relay::{Relay, Routing};
 use crate::spec::validate::ValidatedCluster;
 
-pub(super) const PORT_NAME_READ_ONLY: &str = "read-only";
 /// The volume with the nodes' addresses, and its only file.
 const NODES_VOLUME: &str = "standby-nodes";
 const NODES_FILE: &str = "nodes";
@@ -54,9 +53,9 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     // The selector stays even if no relay runs. Without one, Kubernetes would leave its last
     // endpoints behind.
     spec.selector = Some(meta::relay_selector_labels(&cluster.name));
-    if let Some(port) = cluster.profile().read_only_port {
+    for (name, port) in service::further_relay_ports(cluster) {
         spec.ports.get_or_insert_default().push(ServicePort {
-            name: Some(PORT_NAME_READ_ONLY.to_owned()),
+            name: Some(name.to_owned()),
             port: port.into(),
             target_port: Some(IntOrString::Int(port.into())),
             protocol: Some("TCP".to_owned()),

@@ -93,6 +93,24 @@ pub(super) fn node_port(cluster: &ValidatedCluster) -> u16 {
     profile.forwarding_port.unwrap_or(profile.read_write_port)
 }
 
+/// The member ports of `NAME-relay`, if it has them. Relays and nodes use the same numbers.
+fn member_ports(cluster: &ValidatedCluster) -> &'static [u16] {
+    match &cluster.relay {
+        Some(relay) if relay.has_member_ports => &addresses::MEMBER_PORTS,
+        _ => &[],
+    }
+}
+
+/// The names and numbers of the ports that `NAME-relay` has besides the client port.
+pub(super) fn further_relay_ports(
+    cluster: &ValidatedCluster,
+) -> impl Iterator<Item = (&'static str, u16)> {
+    let read_only = cluster.profile().read_only_port;
+    let names = ["member-1", "member-2", "member-3"].into_iter();
+    let members = names.zip(member_ports(cluster).iter().copied());
+    members.chain(read_only.map(|port| ("read-only", port)))
+}
+
 pub(super) fn from_template(
     cluster: &ValidatedCluster,
     name: String,

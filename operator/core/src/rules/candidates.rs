@@ -100,6 +100,7 @@ pub(crate) fn promotable(ctx: Context<'_>, view: &View) -> Vec<NodeId> {
             report.has_holes,
             preference,
             Reverse(report.last),
+            observation.cluster.primary_crowding(name),
             &report.node,
         )
     });

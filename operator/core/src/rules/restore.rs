@@ -73,7 +73,7 @@ pub(crate) fn first_node(ctx: Context<'_>) -> Option<(&str, Option<&NodeFacts>)>
 }
 
 /// Without a view, only a restore gives a node log entries.
-fn has_data(report: &NodeReport) -> bool {
+pub(crate) fn has_data(report: &NodeReport) -> bool {
     report.last.index > Index(0)
 }
 

@@ -1,22 +1,23 @@
 //! Switchovers (V8): why a healthy primary should hand off its role, to which node, and whether
-//! that is possible now. Requests, fences, shutdowns, rolling updates, damage, latency and
-//! placement preferences are all weighed here.
+//! that is possible now. Requests, fences, shutdowns, rolling updates, damage, latency,
+//! placement preferences and the balance of primaries are all weighed here.
+
+mod targets;
 
 use standby_api::names;
 use standby_core::{NodeId, View};
 
+pub(crate) use self::targets::{
+    check_target, emptier_node, preference_delay, preference_reason, preferred_node,
+};
 use super::candidates::{self, Vacancy};
 use super::context::Context;
-use super::sync_standby::{can_relieve, is_caught_up, is_degraded};
+use super::sync_standby::{can_relieve, is_caught_up};
 use super::{rollout, slow_nodes};
 use crate::health::black_hole;
-use crate::health::connectivity::no_report_reason;
 use crate::health::degraded::is_damaged;
-use crate::health::eligibility::{Obstacle, first_obstacle};
 use crate::health::standby::{self, StandbyHealth};
-use crate::limits;
-use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, Shortage};
-use crate::spec::policy::MayMove;
+use crate::model::{NodeFacts, NodeReport, Observation, Rebalancing, Shortage};
 use crate::spec::requests::NodeRequest;
 use crate::tracker::Role;
 
@@ -37,6 +38,8 @@ pub(crate) enum Trigger {
     Slow,
     /// `failover.preference` ranks another node higher.
     Preference,
+    /// Another node has fewer primaries in its zone or on its host.
+    Balance,
 }
 
 impl Trigger {
@@ -89,6 +92,7 @@ pub(crate) fn wanted(ctx: Context<'_>, view: &View) -> Option<Switchover> {
         .or_else(|| to_undamaged_node(ctx, view))
         .or_else(|| to_faster_node(ctx, view))
         .or_else(|| to_preferred_node(ctx, view))
+        .or_else(|| to_emptier_node(ctx, view))
 }
 
 /// If the standby is damaged too, it is replaced first.
@@ -204,42 +208,6 @@ fn requested_by_client(observation: &Observation, view: &View) -> Option<Switcho
     })
 }
 
-/// Checks that the node `name` may be chosen as the next primary, and returns its report. Its log
-/// is not considered.
-pub(super) fn check_target<'a>(
-    observation: &'a Observation,
-    view: &View,
-    name: &str,
-) -> Result<&'a NodeReport, String> {
-    let Some(facts) = observation.node(name) else {
-        return Err(format!("there is no node {name}"));
-    };
-    if !observation.wanted(name) {
-        return Err(format!("{name} is above spec.instances"));
-    }
-    if observation.is_fenced(name) {
-        return Err(format!("{name} is fenced"));
-    }
-    if !facts.is_active() {
-        return Err(format!("{name} is being deleted"));
-    }
-    let Some(report) = facts.live() else {
-        return Err(format!(
-            "{name} cannot be reached: {}",
-            no_report_reason(facts)
-        ));
-    };
-    let obstacles = [
-        Obstacle::Refuses,
-        Obstacle::ShuttingDown,
-        Obstacle::NotMemberOf(&view.cluster_id),
-    ];
-    match first_obstacle(observation, report, &obstacles) {
-        Some(obstacle) => Err(obstacle.describe(name, report)),
-        None => Ok(report),
-    }
-}
-
 fn to_preferred_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
     let name = preferred_node(ctx.observation, view)?;
     preference_delay(ctx, name).is_none().then(|| Switchover {
@@ -249,69 +217,15 @@ fn to_preferred_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
     })
 }
 
-pub(crate) fn preference_reason(view: &View, preferred: &str) -> String {
-    let primary = &view.primary.name;
-    format!("failover.preference ranks {preferred} above {primary}")
-}
-
-/// The highest-ranked node under `failover.preference` that outranks the primary and could take
-/// over.
-pub(crate) fn preferred_node<'a>(observation: &'a Observation, view: &View) -> Option<&'a str> {
-    if !observation.cluster.policy.has_preference() {
+fn to_emptier_node(ctx: Context<'_>, view: &View) -> Option<Switchover> {
+    if ctx.observation.cluster.balance.rebalancing != Rebalancing::Granted {
         return None;
     }
-    let primary = observation.live(&view.primary)?;
-    let primary_rank = observation.preference_rank(&view.primary.name);
-    let can_take_over = |report: &NodeReport| {
-        report.role == NodeRole::Follower
-            && !report.disk_full
-            && report.lacks_space_unlike(primary).is_none()
-            // A preference is not worth the history that clients would lose.
-            && (!report.has_holes || primary.has_holes)
-            && (view.synchronous.contains(&report.node)
-                || is_caught_up(observation, primary, &report.node))
-    };
-    observation
-        .nodes
-        .keys()
-        .map(String::as_str)
-        .filter(|name| observation.preference_rank(name) < primary_rank)
-        .filter(|name| check_target(observation, view, name).is_ok_and(can_take_over))
-        // A node that is due for replacement would have to switch over again at once.
-        .filter(|name| !rollout::is_due(observation, name))
-        .min_by_key(|name| observation.preference_rank(name))
-}
-
-/// Why the switchover to the preferred node `name` has to wait, if it does.
-pub(crate) fn preference_delay(ctx: Context<'_>, name: &str) -> Option<String> {
-    let Context {
-        observation,
-        tracker,
-        now,
-    } = ctx;
-    let policy = &observation.cluster.policy;
-    // A node that failed recently may fail again, and each round interrupts writes twice.
-    let last_failed = tracker.last_failed.get(name);
-    let failed_recently = last_failed.is_some_and(|at| now.since(*at) < policy.limit.within);
-    let report = observation.live_by_name(name);
-    let degraded = report.is_some_and(|report| is_degraded(ctx, &report.node));
-    Some(match policy.may_move(observation.wall) {
-        MayMove::NotBefore(Some(at)) => format!("the next maintenance window opens at {at}"),
-        MayMove::NotBefore(None) => "no maintenance window ever opens".into(),
-        MayMove::Yes if degraded => format!("{name} is damaged, or was recently slow"),
-        MayMove::Yes if failed_recently => format!("{name} recently failed as primary"),
-        MayMove::Yes
-            if tracker.recent_suspicion_failovers(observation, now) >= policy.limit.count =>
-        {
-            "recent failovers have reached failover.limit".into()
-        }
-        MayMove::Yes if !ctx.has_lasted(tracker.timers.healthy, limits::PREFERRED_AFTER_MS) => {
-            format!(
-                "the cluster has to be healthy for {} s first",
-                limits::PREFERRED_AFTER_MS / 1_000
-            )
-        }
-        MayMove::Yes => return None,
+    let name = emptier_node(ctx, view)?;
+    Some(Switchover {
+        trigger: Trigger::Balance,
+        why: format!("the zone or host of {name} has fewer primaries"),
+        target: Some(name.to_owned()),
     })
 }
 

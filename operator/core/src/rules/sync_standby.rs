@@ -13,7 +13,7 @@ use crate::health::eligibility::{Obstacle, could_lead};
 use crate::health::standby::blocks_writes_for;
 use crate::health::{black_hole, disk};
 use crate::limits;
-use crate::model::{NodeReport, Observation};
+use crate::model::{GroupName, NodeReport, Observation, RoleCount};
 
 /// The criteria for choosing a standby, most important first. Lower is better.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +36,8 @@ struct Rank {
     has_holes: bool,
     preference: (usize, usize),
     durable: Reverse<standby_core::Index>,
+    /// It follows `durable`, so that it never makes writes wait for a node to catch up.
+    crowding: (GroupName, Option<RoleCount>),
 }
 
 /// With how many other copies a node shares its host, and its zone. Lower survives more failures.
@@ -142,6 +144,7 @@ pub(crate) fn ranked_to_join(
             has_holes: report.has_holes,
             preference: observation.preference_rank(name),
             durable: Reverse(peer.map_or(report.durable, |peer| peer.durable)),
+            crowding: observation.cluster.standby_crowding(name),
         };
         ranked.push((rank, node.clone()));
     }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Client, RelayFallback, RelayMode};
+use standby_api::v1alpha1::{Client, RelayFallback, RelayMode, StandbyClusterSpec};
 
 use super::embedded::{self, members};
+use super::groups;
 use super::invalid::{Invalid, check_memory_limit, check_reserved};
 
 /// The name of the relay's container.
@@ -66,6 +67,8 @@ impl Routing {
 pub struct Relay {
     /// What `mode` and `fallback` amount to.
     pub routing: Routing,
+    /// Whether the Service has a port for each of three nodes.
+    pub has_member_ports: bool,
     /// Additional pod labels.
     pub labels: BTreeMap<String, String>,
     /// Additional pod annotations.
@@ -77,7 +80,7 @@ pub struct Relay {
 /// The result is boxed because most clusters have no relay, and a pod spec is large.
 pub(super) fn validate(
     given: &standby_api::Relay,
-    client_tls: Client,
+    spec: &StandbyClusterSpec,
     errors: &mut Vec<Invalid>,
 ) -> Box<Relay> {
     let mut relay = Box::<Relay>::default();
@@ -87,10 +90,14 @@ pub(super) fn validate(
         (_, Some(RelayFallback::Direct)) => Routing::LocalOrDirect,
         _ => Routing::Local,
     };
-    if relay.routing == Routing::Primary && client_tls == Client::Disabled {
+    if relay.routing == Routing::Primary && spec.tls.client == Client::Disabled {
         let problem = "cannot be Sidecar with spec.tls.client: Disabled, because an injected sidecar \
                        does not know the cluster's ID, and could lead clients to another cluster";
         errors.push(Invalid::field("spec.relay.mode", problem));
+    }
+    relay.has_member_ports = given.member_ports == Some(true);
+    if relay.has_member_ports {
+        errors.extend(check_member_ports(spec));
     }
     let template = given.pod_template.as_ref();
     let template = template.and_then(|template| embedded::within_limits(ROOT, template, errors));
@@ -105,6 +112,17 @@ pub(super) fn validate(
         }
     }
     relay
+}
+
+fn check_member_ports(spec: &StandbyClusterSpec) -> Option<Invalid> {
+    let problem = if spec.interface.profile().forwarding_port.is_none() {
+        "needs spec.interface: Etcd"
+    } else if groups::candidates(spec) < 3 {
+        "needs at least 3 nodes that can become primary"
+    } else {
+        return None;
+    };
+    Some(Invalid::field("spec.relay.memberPorts", problem))
 }
 
 fn parse_metadata(given: &Value, relay: &mut Relay, errors: &mut Vec<Invalid>) {

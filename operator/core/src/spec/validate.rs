@@ -257,8 +257,7 @@ impl Validator {
             certificates: certificates::validate(&name, &spec.tls, &mut self.0),
             scheduling: scheduling::validate(&spec.placement, &mut self.0),
             services: services::validate(spec, &mut self.0),
-            relay: (spec.relay.as_ref())
-                .map(|given| relay::validate(given, spec.tls.client, &mut self.0)),
+            relay: (spec.relay.as_ref()).map(|given| relay::validate(given, spec, &mut self.0)),
             pod_template: pod_template::validate(spec.pod_template.as_ref(), &mut self.0),
             backups: backup::validate(&name, spec, &mut self.0),
             name,

@@ -13,6 +13,20 @@ use crate::spec::relay::Routing;
 
 /// The reason and the message of `RelayReady`, unless an object was refused.
 pub(super) fn state(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
+    let (reason, message) = coverage(inputs, facts);
+    // A relay that is not up to date may lack the ports.
+    if !facts.has_member_ports || !matches!(reason, RelayReason::Running | RelayReason::Sidecar) {
+        return (reason, message);
+    }
+    let name = addresses::relay_name(&inputs.observation.cluster.name);
+    let endpoints = addresses::MEMBER_PORTS.map(|port| format!("{name}:{port}"));
+    (
+        reason,
+        format!("{message}; the endpoints are {}", endpoints.join(",")),
+    )
+}
+
+fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
     let cluster = &inputs.observation.cluster;
     if cluster.hibernated {
         let message = "no relay runs while the cluster is hibernated";

@@ -1,6 +1,7 @@
 //! The objects of the per-host relay, and the validation of `spec.relay`.
 
 use serde_json::{Value, json};
+use standby_operator_core::resources::endpoint_slice::{Family, relay_followers, relay_primary};
 use standby_operator_core::resources::network_policy::network_policy;
 use standby_operator_core::resources::pod::{built_from, pod};
 use standby_operator_core::resources::relay::{
@@ -261,4 +262,40 @@ fn bad_templates_are_refused() {
         let expected = format!("spec.relay.podTemplate.{expected}");
         assert_refused(&json!({ "relay": { "podTemplate": given } }), &expected);
     }
+}
+
+#[test]
+fn member_ports_have_one_number_in_the_service_its_fallbacks_and_the_policies() {
+    let cluster = valid_with(
+        &json!({"relay": {"fallback": "Direct", "memberPorts": true}, "networkPolicy": {"egress": true}}),
+    );
+    let rules = json!(policy(&cluster))["spec"].clone();
+    for (object, field) in [
+        (json!(service(&cluster))["spec"].clone(), "targetPort"),
+        (json!(relay_primary(&cluster, Family::V4, &[])), "port"),
+        (json!(relay_followers(&cluster, Family::V4, &[])), "port"),
+        (rules["ingress"][0].clone(), "port"),
+        (rules["egress"][0].clone(), "port"),
+        (
+            json!(network_policy(&cluster))["spec"]["ingress"][0].clone(),
+            "port",
+        ),
+    ] {
+        let numbers = [1, 2, 3].map(|at| object["ports"][at][field].clone());
+        assert_eq!(numbers, [2385, 2386, 2387], "{object}");
+    }
+    assert_eq!(built_from(&cluster), built_from(&valid_with(&json!({}))));
+}
+
+#[test]
+fn member_ports_need_three_etcd_nodes() {
+    let relay = json!({"memberPorts": true});
+    assert_refused(
+        &json!({"relay": relay, "interface": "Zeo"}),
+        "needs spec.interface: Etcd",
+    );
+    assert_refused(
+        &json!({"relay": relay, "instances": 2}),
+        "needs at least 3 nodes",
+    );
 }

@@ -51,6 +51,11 @@ impl Environment for Sim {
             Effect::Planned(round) => {
                 self.transcribe(&round.plan);
                 self.check_plan(round);
+                self.balance.record(
+                    &round.observation.cluster.namespace,
+                    round,
+                    self.operator.now,
+                );
                 self.round = Some(round.clone());
             }
             Effect::WriteView(ViewWrite::Create(object) | ViewWrite::Replace(object)) => {

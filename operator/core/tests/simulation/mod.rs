@@ -36,6 +36,7 @@ use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
 use standby_operator_core::model::{BackupFacts, Event};
 use standby_operator_core::reconciler::Round;
+use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -57,6 +58,8 @@ pub struct Sim {
     pub operator: Operator,
     /// The other clusters of the same operator, and this one, as its cache shows them.
     pub fleet: Vec<Standing>,
+    /// The roles of those clusters, by namespace.
+    pub balance: Balance<String>,
     /// The responses that the operator has not received yet.
     view_response: Option<Box<StandbyView>>,
     endpoint_responses: Vec<Family>,
@@ -68,6 +71,8 @@ pub struct Sim {
     pub pvcs: BTreeMap<String, Pvc>,
     pub volumes: BTreeMap<String, Volume>,
     pub hosts: BTreeMap<String, Host>,
+    /// The zone of each host that has one.
+    pub zones: BTreeMap<String, String>,
     /// The pod behind the read-write Service.
     pub published: Option<String>,
     pub archiver_image: Option<String>,
@@ -135,6 +140,8 @@ impl Sim {
                 .collect(),
             operator: Operator::default(),
             fleet: Vec::new(),
+            balance: Balance::new(false),
+            zones: BTreeMap::new(),
             view_response: None,
             endpoint_responses: Vec::new(),
             view: None,

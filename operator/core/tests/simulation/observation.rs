@@ -28,7 +28,10 @@ impl Sim {
             entry.or_insert_with(|| self.node_facts(name));
         }
         let wall = self.operator.moment().wall;
-        self.operator.reconciler.observation(cluster, nodes, wall)
+        let mut observation = self.operator.reconciler.observation(cluster, nodes, wall);
+        self.balance
+            .inform(&self.spec().namespace, &mut observation, self.now());
+        observation
     }
 
     fn node_facts(&self, name: &str) -> NodeFacts {
@@ -94,6 +97,7 @@ impl Sim {
             uid: pod.uid.clone(),
             ip: host.map(|_| pod.ip.clone()),
             host: host.cloned(),
+            zone: host.and_then(|host| self.zones.get(host)).cloned(),
             cordoned: host.is_some_and(|host| self.hosts[host] == Host::Cordoned),
             container: self.container(name, pod),
             deleting_since: pod.deleting_since,

@@ -7,9 +7,9 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
-    Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
-    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink,
-    PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
+    Action, BalanceFacts, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport,
+    HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure,
+    PrimaryLink, PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -35,6 +35,7 @@ pub fn cluster_facts() -> ClusterFacts {
         id: cluster_id(),
         generation: 1,
         wanted: vec!["db-1".into(), "db-2".into(), "db-3".into()],
+        balance: BalanceFacts::default(),
         deleting: false,
         retain_volumes: false,
         protected: false,

@@ -19,11 +19,13 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::status::differs;
 use tracing::info;
 
+use super::overdue_status::OverdueStatus;
 use super::work::{self, Budget, Work, WorkDone};
-use super::{Actor, Done};
-use crate::controller::apply::endpoints;
+use super::{Actor, Done, telemetry};
 use crate::controller::apply::pki::Revocation;
+use crate::controller::apply::{endpoints, status};
 use crate::controller::observe::{self, Orphan};
+use crate::k8s::call::TAKEOVER;
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
     STATUS_INTERVAL_RESYNC_MS,
@@ -38,6 +40,7 @@ pub(super) struct Written {
     slices: Option<Vec<Digest>>,
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
+    overdue: OverdueStatus,
     /// The objects whose adoption was last attempted, and when.
     adoption: Option<(Vec<Orphan>, Micros)>,
 }
@@ -57,6 +60,9 @@ impl Written {
     }
 
     fn status_is_due(&self, status: &StandbyClusterStatus, plan: &Plan, now: Micros) -> bool {
+        if self.overdue.is_writing || self.overdue.needs_rewrite {
+            return !self.overdue.is_writing;
+        }
         let interval_ms = if plan.resyncs.is_empty() {
             STATUS_INTERVAL_MS
         } else {
@@ -83,10 +89,12 @@ impl Actor {
         metrics.backups.record(&self.key, status.backup.as_ref());
         metrics.mirrors.record(&self.key, status.mirror.as_deref());
         metrics.groups.record(&self.key, &status.replica_groups);
+        let status_due_in = self.write_status_if_overdue(&status);
         let work = self.collect_work(round, schedule.actions, status);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
             if work.status.is_some() {
+                self.written.overdue.needs_rewrite = false;
                 for (node, progress) in &round.plan.resyncs {
                     info!(node, "{node} {progress}");
                 }
@@ -96,7 +104,40 @@ impl Actor {
             self.spawn(async move { Done::Work(Box::new(work::run(&context, &key, work).await)) });
         }
         let deferred = self.written.objects.wait(now);
-        deferred.into_iter().chain(schedule.deferred).min()
+        deferred
+            .into_iter()
+            .chain(schedule.deferred)
+            .chain(status_due_in)
+            .min()
+    }
+
+    /// Returns the time until `current` will be overdue, if it is not yet.
+    fn write_status_if_overdue(&mut self, current: &StandbyClusterStatus) -> Option<Micros> {
+        let stored = match &self.written.status {
+            Some((written, _)) => written,
+            None => &self.context.caches.cluster(&self.key)?.ok()?.status?,
+        };
+        let overdue = &mut self.written.overdue;
+        let due_in = overdue.due_in(stored, current, self.context.clock.now())?;
+        if due_in > Micros(0) {
+            return Some(due_in);
+        }
+        overdue.start();
+        let context = self.context.clone();
+        let key = self.key.clone();
+        let current = Box::new(current.clone());
+        self.spawn(async move {
+            let written = status::write(&context, &key, &current, TAKEOVER).await;
+            let written = written
+                .inspect_err(|error| telemetry::step_failed(&context.metrics, "status", error));
+            Done::Status(written.ok().map(|()| current))
+        });
+        None
+    }
+
+    pub(super) fn on_overdue_status_done(&mut self, status: Option<Box<StandbyClusterStatus>>) {
+        self.written.overdue.is_writing = false;
+        self.written.status = status.map(|status| (*status, self.context.clock.now()));
     }
 
     pub(super) fn on_work_done(&mut self, done: WorkDone) {
@@ -191,6 +232,7 @@ impl Actor {
             volumes: self.volumes_to_look_up(observation),
             classes: self.classes_to_look_up(observation, may_apply && objects_due),
             status: written.status_is_due(&status, plan, now).then_some(status),
+            status_superseded: written.overdue.superseded.clone(),
         }
     }
 

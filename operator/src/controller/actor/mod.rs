@@ -7,6 +7,7 @@ mod batches;
 mod events;
 mod groups;
 mod monitor;
+mod overdue_status;
 mod pass;
 mod refusals;
 mod routes;
@@ -17,6 +18,7 @@ mod work;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::Micros;
 use standby_operator_core::reconciler::background::BatchDone;
 use standby_operator_core::reconciler::limits::{RETRY_MAX_MS, RETRY_MIN_MS};
@@ -61,6 +63,8 @@ enum Done {
     Endpoint(Family, Result<Option<String>, StepError>),
     /// A batch of background work.
     Work(Box<WorkDone>),
+    /// A write of an overdue status, with that status if it succeeded.
+    Status(Option<Box<StandbyClusterStatus>>),
     /// A batch for a route, the replica groups or the backup pods.
     Batch(Box<BatchDone>),
     /// The task has panicked. The actor then panics too, because it would wait for the result forever.
@@ -168,6 +172,7 @@ impl Actor {
             }
             Done::Panicked(Panic(message)) => std::panic::resume_unwind(Box::new(message)),
             Done::Work(done) => self.on_work_done(*done),
+            Done::Status(status) => self.on_overdue_status_done(status),
             Done::Batch(done) => {
                 let now = self.context.clock.now();
                 for event in self.reconciler.finish_batch(*done, now) {

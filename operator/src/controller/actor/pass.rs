@@ -87,6 +87,10 @@ impl Actor {
             Effect::Planned(round) => {
                 let reachability = &self.context.reachability;
                 reachability.record(&self.key, &round.observation);
+                let now = self.context.clock.now();
+                if self.context.balance.lock().record(&self.key, &round, now) {
+                    self.wake.notify_one();
+                }
             }
             Effect::CommandNodes(commands) => self.command_nodes(&commands),
             Effect::PublishEndpoint(write) => self.publish_endpoint(write),
@@ -191,7 +195,12 @@ impl Actor {
         observe::mark_movable(hosts, &self.volumes, &cluster, &mut nodes);
         self.observe_streams(&cluster, &facts.thresholds, &mut nodes);
         let wall = self.context.clock.moment().wall;
-        self.reconciler.observation(facts, nodes, wall)
+        let mut observation = self.reconciler.observation(facts, nodes, wall);
+        self.context
+            .balance
+            .lock()
+            .inform(&self.key, &mut observation, now);
+        observation
     }
 
     /// Starts or stops streams to match `nodes`, and adds each stream's state and last report to them.

@@ -7,6 +7,7 @@ use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::reconciler::background::{Digest, Slices};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
+use tokio_util::sync::CancellationToken;
 
 use super::events::intervention_event;
 use super::refusals::Outcomes;
@@ -149,6 +150,8 @@ pub(super) struct Work {
     /// Storage classes to look up.
     pub(super) classes: Vec<String>,
     pub(super) status: Option<StandbyClusterStatus>,
+    /// Canceled when a newer status is written ahead of the batch.
+    pub(super) status_superseded: CancellationToken,
 }
 
 impl Work {
@@ -170,10 +173,10 @@ pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
     steps(context, key, &work, &mut done).await;
     if let Some(status) = work.status {
-        // Alerts must not depend on the write, which fails while the API server is down.
-        context.metrics.record_status(key, &status);
-        let written = status::write(context, key, &status).await;
-        if done.check(context, "status", written).is_some() {
+        let write = status::write(context, key, &status, BACKGROUND);
+        if let Some(written) = work.status_superseded.run_until_cancelled(write).await
+            && done.check(context, "status", written).is_some()
+        {
             done.status = Some(status);
         }
     }

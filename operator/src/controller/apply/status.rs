@@ -1,4 +1,4 @@
-//! Writes a cluster's status. This is the last step, and no other step depends on it.
+//! Writes a cluster's status. No other step depends on it.
 
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
@@ -6,7 +6,7 @@ use standby_api::names;
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::call::{ApiError, CallPolicy, MANAGER, call_api};
 use crate::key::Key;
 
 /// Applies the whole status, which removes fields that are no longer set.
@@ -14,7 +14,10 @@ pub async fn write(
     context: &Context,
     key: &Key,
     status: &StandbyClusterStatus,
+    policy: CallPolicy,
 ) -> Result<(), ApiError> {
+    // Alerts must not depend on the write, which fails while the API server is down.
+    context.metrics.record_status(key, status);
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
     let object = Patch::Apply(json!({
         "apiVersion": format!("{}/{}", names::GROUP, names::VERSION),
@@ -24,7 +27,7 @@ pub async fn write(
     }));
     let params = PatchParams::apply(MANAGER).force();
     let call = clusters.patch_status(&key.name, &params, &object);
-    match call_api(BACKGROUND, "write the status", call).await {
+    match call_api(policy, "write the status", call).await {
         Err(error) if error.is_not_found() => Ok(()),
         other => other.map(|_| ()),
     }

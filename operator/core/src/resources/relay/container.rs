@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{
 };
 use standby_api::addresses;
 
-use super::{NODES_FILE, NODES_VOLUME, PORT_NAME_READ_ONLY};
+use super::{NODES_FILE, NODES_VOLUME};
 use crate::resources::{limits, pod, service};
 use crate::spec::quantity;
 use crate::spec::relay::{CONTAINER, Relay};
@@ -28,12 +28,11 @@ pub(super) fn container(
         protocol: Some("TCP".to_owned()),
         ..ContainerPort::default()
     };
-    let read_only = cluster.profile().read_only_port;
     let mut ports = vec![
         (service::PORT_NAME_CLIENT, client),
         (pod::PORT_NAME_PROBE, probe),
     ];
-    ports.extend(read_only.map(|number| (PORT_NAME_READ_ONLY, number)));
+    ports.extend(service::further_relay_ports(cluster));
     let service_delay_seconds = cluster.service_delay.as_secs().cast_signed();
     let mut readiness = of_node.readiness_probe.unwrap_or_default();
     // Older images ignore the query.
@@ -89,7 +88,11 @@ pub(super) fn container(
 fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
     let read_only = cluster.profile().read_only_port;
     let nodes_file = format!("{}/{NODES_FILE}", limits::RELAY_NODES_DIR);
+    let members = addresses::MEMBER_PORTS.map(|port| format!("0.0.0.0:{port}"));
     let variables = [
+        relay
+            .has_member_ports
+            .then(|| ("STANDBY_RELAY_MEMBER_LISTEN", members.join(","))),
         read_only.map(|port| ("STANDBY_RELAY_READ_LISTEN", format!("0.0.0.0:{port}"))),
         Some(("STANDBY_RELAY_NODES_FILE", nodes_file)),
     ];
@@ -103,7 +106,7 @@ fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
     all.map(variable).collect()
 }
 
-/// As many connections as a node takes, or as fit the relay's memory limit. `None` if the user has
+/// As many connections as the nodes take, or as fit the relay's memory limit. `None` if the user has
 /// set the number.
 fn connections_max(relay: &Relay) -> Option<u64> {
     let overlay = relay.overlay.containers.first();
@@ -120,5 +123,13 @@ fn connections_max(relay: &Relay) -> Option<u64> {
     let fitting = memory.map_or(u64::MAX, |bytes| {
         bytes / limits::RELAY_MEMORY_PER_CONNECTION_BYTES
     });
-    Some(fitting.clamp(limits::RELAY_CONNECTIONS_MIN, limits::RELAY_CONNECTIONS_MAX))
+    let nodes = if relay.has_member_ports {
+        addresses::MEMBER_PORTS.len() as u64
+    } else {
+        1
+    };
+    Some(fitting.clamp(
+        limits::RELAY_CONNECTIONS_MIN,
+        nodes * limits::RELAY_CONNECTIONS_MAX,
+    ))
 }

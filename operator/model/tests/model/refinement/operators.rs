@@ -11,9 +11,10 @@ use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
 use standby_operator_core::model::{
-    Action, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
-    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
-    Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
+    Action, BalanceFacts, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport,
+    HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
+    Precondition, Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall,
+    check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -34,6 +35,7 @@ pub struct Operator {
 
 fn cluster(available: bool) -> ClusterFacts {
     ClusterFacts {
+        balance: BalanceFacts::default(),
         name: "db".into(),
         namespace: "model".into(),
         id: cluster_id(),

@@ -66,7 +66,7 @@ async fn rejected_work_for_a_group_does_not_fail_the_batch_of_the_cluster() {
                 ];
                 assert_eq!(messages, expected);
             }
-            Done::Endpoint(..) => unreachable!("no other batch was started"),
+            Done::Endpoint(..) | Done::Status(_) => unreachable!("no other batch was started"),
         }
     }
 }

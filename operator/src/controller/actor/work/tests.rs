@@ -47,6 +47,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         why: "test".into(),
     };
     Work {
+        status_superseded: CancellationToken::new(),
         cluster: Arc::new(cluster()),
         tls: None,
         actions: actions.into_iter().map(planned).collect(),

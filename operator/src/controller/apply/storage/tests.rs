@@ -60,7 +60,7 @@ async fn a_working_volume_stays_unless_another_can_be_had() {
         (true, None, useless(), "StorageClass disk does not exist"),
         (false, None, useless(), "no default StorageClass"),
     ] {
-        let outcome = rebuild(named, class, volumes).await;
+        let outcome = Box::pin(rebuild(named, class, volumes)).await;
         assert!(outcome.contains(expected), "{expected}: {outcome}");
     }
 }

@@ -1,0 +1,54 @@
+//! Writes a status ahead of the background work when it is late with a change of roles.
+//!
+//! A status normally ends its batch, so that it describes objects that exist. But after the loss of a
+//! zone, and under a new leader, the batches of all clusters can take minutes.
+
+use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_core::Micros;
+use tokio_util::sync::CancellationToken;
+
+use crate::limits::STATUS_OVERDUE_MS;
+
+/// Decides when a status overtakes the batches.
+#[derive(Default)]
+pub(super) struct OverdueStatus {
+    /// Since when the stored status has had other roles, or since the last attempt to correct it.
+    outdated_since: Option<Micros>,
+    /// No batch writes a status meanwhile, because the two writes could be reordered.
+    pub is_writing: bool,
+    /// Cancels the older status at the end of the running batch.
+    pub superseded: CancellationToken,
+    /// The canceled write may have been sent already, so the next batch writes the status again.
+    pub needs_rewrite: bool,
+}
+
+impl OverdueStatus {
+    /// The time until `current` must be written, if it must.
+    pub fn due_in(
+        &mut self,
+        stored: &StandbyClusterStatus,
+        current: &StandbyClusterStatus,
+        now: Micros,
+    ) -> Option<Micros> {
+        // A new generation counts as observed only once its objects are applied.
+        let is_outdated = !self.is_writing
+            && stored.observed_generation == current.observed_generation
+            && stored.epoch.is_some()
+            && (stored.epoch != current.epoch || stored.failovers != current.failovers);
+        self.outdated_since = is_outdated.then(|| self.outdated_since.unwrap_or(now));
+        let due = self
+            .outdated_since?
+            .plus(Micros::from_millis(STATUS_OVERDUE_MS));
+        Some(due.since(now))
+    }
+
+    pub fn start(&mut self) {
+        self.outdated_since = None;
+        self.is_writing = true;
+        self.needs_rewrite = true;
+        std::mem::take(&mut self.superseded).cancel();
+    }
+}
+
+#[cfg(test)]
+mod tests;

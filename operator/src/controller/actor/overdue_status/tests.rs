@@ -1,0 +1,32 @@
+use super::*;
+
+fn status(epoch: i64, generation: i64) -> StandbyClusterStatus {
+    let mut status = StandbyClusterStatus::default();
+    status.epoch = Some(epoch);
+    status.observed_generation = Some(generation);
+    status
+}
+
+#[test]
+fn only_a_late_change_of_roles_overtakes_the_batch() {
+    let wait = Micros::from_millis(STATUS_OVERDUE_MS);
+    let stored = status(2, 1);
+    let mut overdue = OverdueStatus::default();
+    let batch = overdue.superseded.clone();
+    assert_eq!(overdue.due_in(&stored, &stored, Micros(0)), None);
+    assert_eq!(overdue.due_in(&stored, &status(3, 2), Micros(0)), None);
+    assert_eq!(
+        overdue.due_in(&stored, &status(3, 1), Micros(0)),
+        Some(wait)
+    );
+    assert_eq!(
+        overdue.due_in(&stored, &status(4, 1), wait),
+        Some(Micros(0))
+    );
+
+    overdue.start();
+    assert!(batch.is_cancelled() && !overdue.superseded.is_cancelled());
+    // A failed write is repeated only after another wait.
+    overdue.is_writing = false;
+    assert_eq!(overdue.due_in(&stored, &status(4, 1), wait), Some(wait));
+}
