@@ -32,6 +32,9 @@ pub const NODE_CONTAINER: &str = "node";
 /// Appended to a [`manifest`], runs a relay on every host, as the README does.
 pub const RELAY: &str = "  relay: {fallback: Direct}\n";
 
+/// Like [`RELAY`], with member ports.
+pub const MEMBER_RELAY: &str = "  relay: {fallback: Direct, memberPorts: true}\n";
+
 /// Appended to a [`manifest`], keeps slow nodes in their roles.
 pub const KEEP_SLOW_NODES: &str = "  failover: {replaceSlowNodes: false}\n";
 

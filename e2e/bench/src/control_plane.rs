@@ -4,30 +4,22 @@
 mod clients;
 mod components;
 mod cost;
+mod hosted;
 mod results;
-mod stores;
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::ValueEnum as _;
-use tokio::time::sleep_until;
 
-use self::clients::Clients;
-use self::components::ControlPlane;
-use self::results::{Outcome, Results};
-use self::stores::{Fault, StandbyStore, Store, StoreName};
-use crate::members::Members;
+pub(crate) use self::hosted::{Hosted, Size, with_control_plane};
+pub(crate) use self::results::Outcome;
+use self::results::Results;
+use crate::stores::{Comparison, Fault, Store, StoreName};
 use crate::{existing_file, parse_output_path, save};
 use standby_e2e::cluster::Cluster;
-use standby_e2e::operator;
 use standby_e2e::progress::Progress;
-
-const OPERATORS: u8 = 2;
-/// A host stays silent for at least this long, which is beyond the 10 s after which a controller
-/// gives up its lease.
-const SILENCE: Duration = Duration::from_secs(12);
 
 /// The options of `bench control-plane`.
 #[derive(clap::Args)]
@@ -81,7 +73,10 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
             progress: &progress,
             results: &mut results,
         };
-        outcome = Box::pin(bench.measure_stores()).await;
+        let mut names = StoreName::value_variants().to_vec();
+        names.retain(|name| options.only.is_empty() || options.only.contains(name));
+        let profile = crate::profile(options.fast);
+        outcome = Box::pin(bench.compare(&cluster, &names, profile, &progress)).await;
     }
     results.summarize();
     for line in results.lines() {
@@ -96,59 +91,23 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     Ok(())
 }
 
-impl Bench<'_> {
-    async fn measure_stores(&mut self) -> Result<()> {
-        let cluster = self.cluster;
-        let only = &self.options.only;
-        let mut names = StoreName::value_variants().to_vec();
-        names.retain(|name| only.is_empty() || only.contains(name));
-        if names != [StoreName::Etcd] {
-            let profile = crate::profile(self.options.fast);
-            operator::install(cluster, OPERATORS, profile, self.progress).await?;
-        }
-        for name in names {
-            if name == StoreName::Etcd {
-                Box::pin(self.measure_etcd()).await?;
-            } else {
-                let namespace = cluster.api.namespace("bench-control-plane").await?;
-                let mut store = StandbyStore::create(cluster, &namespace.name, name).await?;
-                Box::pin(self.measure(name, &mut store)).await?;
-                namespace.remove().await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn measure_etcd(&mut self) -> Result<()> {
-        let layout = self.cluster.layout.second();
-        Cluster::down(layout.number()).await?;
-        let outcome = Box::pin(async {
-            let mut members = Members::start(layout, self.progress).await?;
-            members.leader().await?;
-            self.measure(StoreName::Etcd, &mut members).await
-        })
-        .await;
-        Cluster::down(layout.number()).await?;
-        outcome
-    }
-
+impl Comparison for Bench<'_> {
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()> {
         let options = self.options;
         let progress = self.progress;
-        let step = progress.step(&format!("starting a control plane on {name}"));
-        let (application, endpoints) = store.application().await?;
-        let mut plane =
-            ControlPlane::start(self.cluster, application, &endpoints, progress).await?;
-        let clients = Clients::populate(plane.api.clone(), options.nodes, options.pods).await?;
-        step.done();
-        let measurements = async {
-            clients.wait_until_served().await?;
+        let size = Size {
+            nodes: options.nodes,
+            pods: options.pods,
+            churn: options.churn,
+        };
+        let application = store.application().await?;
+        let measurements = async |hosted: &mut Hosted<'_>| {
             let duration = Duration::from_secs(options.seconds);
-            let cost = cost::measure(&store.processes().await?, &clients, duration).await?;
+            let cost = cost::measure(&store.processes().await?, hosted.clients, duration).await?;
             progress.println(&format!("  {name}: {}", serde_json::to_string(&cost)?));
             self.results.costs.insert(name, cost);
             for fault in (0..options.kills).flat_map(|_| Fault::ALL) {
-                let outcome = Box::pin(inject(store, fault, &mut plane, &clients)).await;
+                let outcome = Box::pin(inject(store, fault, hosted)).await;
                 let outcome = outcome.with_context(|| format!("{fault} on {name}"))?;
                 progress.println(&format!(
                     "  {name}, {fault}: {}",
@@ -156,52 +115,22 @@ impl Bench<'_> {
                 ));
                 self.results.add(name, fault, outcome);
             }
-            clients.wait_for_every_event().await
+            Ok(())
         };
-        tokio::select! {
-            outcome = Box::pin(measurements) => outcome,
-            () = Box::pin(clients.run(options.churn)) => anyhow::bail!("the clients stopped"),
-        }
+        with_control_plane(self.cluster, application, size, progress, measurements).await
     }
 }
 
 /// Observes one fault, until the store has recovered from it.
-async fn inject(
-    store: &mut impl Store,
-    fault: Fault,
-    plane: &mut ControlPlane,
-    clients: &Clients,
-) -> Result<Outcome> {
+async fn inject(store: &mut impl Store, fault: Fault, hosted: &mut Hosted<'_>) -> Result<Outcome> {
     store.prepare(fault).await?;
-    clients.wait_until_served().await?;
-    let began = Instant::now();
-    let before = clients.informer_totals().await;
+    hosted.begin().await?;
     store.inject(fault).await?;
     if fault.silences_a_host() {
-        sleep_until((began + SILENCE).into()).await;
+        hosted.outlast_silence().await?;
+    } else {
+        hosted.clients.wait_until_served().await?;
     }
-    // The clients must recover before the host returns, which would end the requests that still wait
-    // for it.
-    clients.wait_until_served().await?;
     store.heal().await?;
-    clients.wait_until_served().await?;
-    let requests = clients.requests_since(began);
-    let after = clients.informer_totals().await;
-    let slowest = requests.iter().map(|request| request.took).max();
-    let mut errors: Vec<String> = requests
-        .iter()
-        .filter_map(|request| request.error.clone())
-        .collect();
-    let failed = errors.len();
-    errors.sort();
-    errors.dedup();
-    Ok(Outcome {
-        slowest_ms: (slowest.unwrap_or_default().as_secs_f64() * 1e3).round(),
-        requests: requests.len(),
-        failed,
-        leaderships_lost: plane.restart_former_leaders()?,
-        missed_events: after.missed_events.saturating_sub(before.missed_events),
-        relists: after.relists - before.relists,
-        errors,
-    })
+    hosted.outcome().await
 }

@@ -2,6 +2,7 @@
 //! from the status, and those of three members of etcd for comparison.
 
 mod cases;
+mod crowd;
 mod etcd_members;
 mod figure;
 mod results;
@@ -33,6 +34,8 @@ pub struct Options {
     /// Measure nothing, and draw the chart from the JSON of earlier runs. May be repeated.
     #[arg(long, value_name = "FILE", requires = "figure", conflicts_with_all = ["only", "kills", "json"], value_parser = existing_file)]
     from: Vec<PathBuf>,
+    #[command(flatten)]
+    crowd: crowd::CrowdOptions,
 }
 
 /// What the parts of one run share.
@@ -83,6 +86,10 @@ pub async fn run(
         let samples = options.from.iter().map(|file| figure::read(file));
         let samples: Vec<_> = samples.collect::<Result<_>>()?;
         return draw(&samples.concat(), options);
+    }
+    if !options.crowd.clients.is_empty() {
+        let outcome = Box::pin(crowd::run(number, kills, options, json)).await;
+        return outcome.map_err(|error| Error::Unexpected(format!("{error:#}")));
     }
     let setup = Setup {
         number,

@@ -26,6 +26,7 @@ mod rounds;
 pub mod scrub;
 mod simulation;
 pub mod soak;
+mod stores;
 pub mod zeo;
 pub mod zone;
 

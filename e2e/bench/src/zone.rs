@@ -9,12 +9,13 @@ mod results;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use serde::Serialize;
 
 use self::results::Results;
-use super::save;
+use crate::control_plane::{Hosted, Outcome, Size};
+use crate::save;
 use standby_e2e::cluster::Cluster;
-use standby_e2e::error::{Result, ensure};
 use standby_e2e::limits::DEFAULT_CLIENT_DEADLINE_MS;
 use standby_e2e::load::default_client::Settings;
 use standby_e2e::progress::Progress;
@@ -24,11 +25,18 @@ const CLIENT: Settings = Settings {
     observe: false,
 };
 
+/// The hosted control plane is small, because four API servers share the machine.
+const HOSTED: Size = Size {
+    nodes: 10,
+    pods: 100,
+    churn: 1,
+};
+
 /// What else the zone takes along.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 enum Case {
-    /// The rival's leader. No Kubernetes runs.
+    /// The rival's leader. The rival does not depend on Kubernetes.
     Etcd,
     /// The leader of the API's etcd, so that the API accepts no write until the next election.
     ApiLeader,
@@ -48,6 +56,9 @@ pub struct Options {
     /// Measure only these cases (comma-separated).
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_enum)]
     only: Vec<Case>,
+    /// Also run a control plane on each store, with the clients of `bench control-plane`.
+    #[arg(long)]
+    api_server: bool,
     /// Use the quickly compiling images of the e2e tests instead of release builds.
     #[arg(long)]
     fast: bool,
@@ -59,12 +70,22 @@ impl Options {
     }
 }
 
+/// What the clients of the hosted control plane, if there is one, see while the zone is silent.
+async fn outcome_of_silence(hosted: Option<&mut Hosted<'_>>) -> Result<Option<Outcome>> {
+    let Some(hosted) = hosted else {
+        return Ok(None);
+    };
+    hosted.outlast_silence().await?;
+    hosted.outcome().await.map(Some)
+}
+
 /// Runs the benchmark on cluster `number`, which it replaces and finally removes. After an error the
 /// results so far are saved, and the logs are left in place.
 pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<()> {
-    ensure(options.clusters.is_sorted(), || {
-        "--clusters: the numbers must be in ascending order".to_owned()
-    })?;
+    ensure!(
+        options.clusters.is_sorted(),
+        "--clusters: the numbers must be in ascending order"
+    );
     let progress = Progress::new();
     let mut results = Results::default();
     let outcome = Box::pin(async {
@@ -81,7 +102,6 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
     outcome?;
     Cluster::down(number).await?;
     let lost = results.lost_writes();
-    ensure(lost == 0, || {
-        format!("{lost} acknowledged writes were lost")
-    })
+    ensure!(lost == 0, "{lost} acknowledged writes were lost");
+    Ok(())
 }

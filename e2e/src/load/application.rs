@@ -7,6 +7,7 @@ use std::path::Path;
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 use kube::api::ListParams;
+use standby_api::addresses::MEMBER_PORTS;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -23,6 +24,8 @@ pub enum Address {
     HighAvailability,
     /// The Service `NAME-relay`, which leads to the relay on the client's host.
     Relay,
+    /// The three member ports of that Service.
+    MemberPorts,
     /// The Service `NAME-rw`.
     ReadWrite,
     /// The list of all nodes, by their stable names.
@@ -30,12 +33,24 @@ pub enum Address {
 }
 
 impl Address {
+    /// The member ports if `db` has them, and otherwise the relay's usual port.
+    pub async fn of_relay(db: &Database<'_>) -> Result<Self> {
+        let relay = db.resource().get(&db.name).await?.spec.relay;
+        Ok(match relay.and_then(|relay| relay.member_ports) {
+            Some(true) => Self::MemberPorts,
+            _ => Self::Relay,
+        })
+    }
+
     /// The client URLs, as the manual gives them.
     pub async fn endpoints(self, db: &Database<'_>) -> Result<Vec<String>> {
         let service = |kind| vec![format!("https://{}-{kind}:2379", db.name)];
         Ok(match self {
             Self::HighAvailability => service("ha"),
             Self::Relay => service("relay"),
+            Self::MemberPorts => MEMBER_PORTS
+                .map(|port| format!("https://{}-relay:{port}", db.name))
+                .into(),
             Self::ReadWrite => service("rw"),
             Self::Nodes => {
                 let nodes = db.status().await?.nodes.into_iter();

@@ -9,4 +9,5 @@ pub mod etcd;
 pub mod netns;
 pub mod records;
 pub mod requests;
+pub mod watchers;
 pub mod zeo;

@@ -20,7 +20,7 @@ use libtest_mimic::{Arguments, Completion, Failed, Trial};
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::layout::Layout;
 use standby_e2e::cluster::{Cluster, network};
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::{Database, MEMBER_RELAY, RELAY, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
 use standby_e2e::fixture::Fixture;
@@ -39,6 +39,8 @@ const FAIL_FAST_VARIABLE: &str = "STANDBY_E2E_FAIL_FAST";
 const JOURNAL_VARIABLE: &str = "STANDBY_E2E_JOURNAL";
 /// The name prefix of every test that runs against ZEO.
 const ZEO: &str = "zeo";
+/// The name prefix of every test whose clients use member ports.
+const MEMBER: &str = "member";
 /// The number of operator replicas at the start of every test.
 pub const OPERATORS: u8 = 2;
 /// The number of earlier tests' namespaces that may still be terminating when a test starts.
@@ -55,6 +57,8 @@ pub struct TestEnv {
     pub namespace: String,
     /// The interface of the clusters that the methods create.
     pub interface: Interface,
+    /// Whether the relays should have member ports; see [`Scenario::also_on_member_ports`].
+    pub member_ports: bool,
 }
 
 impl TestEnv {
@@ -67,6 +71,18 @@ impl TestEnv {
     pub async fn database_with(&self, manifest: &str) -> Result<Database<'_>> {
         let manifest = self.interface.select_in(manifest);
         Database::apply(&self.cluster, &self.namespace, &manifest).await
+    }
+
+    /// Creates a three-node cluster with a relay on every host, and waits until those are ready.
+    pub async fn relayed_database(&self) -> Result<Database<'_>> {
+        let relay = if self.member_ports {
+            MEMBER_RELAY
+        } else {
+            RELAY
+        };
+        let db = self.database_with(&(manifest("db") + relay)).await?;
+        db.wait_for_relays().await?;
+        Ok(db)
     }
 
     /// Creates a three-node cluster under checked load.
@@ -123,6 +139,8 @@ pub struct Scenario {
     name: &'static str,
     /// The tier in which the test is repeated against ZEO, if it is.
     zeo_tier: Option<Tier>,
+    /// The tier in which it is repeated on member ports, if it is.
+    member_tier: Option<Tier>,
     tier: Tier,
     run: TestFn,
     timeout: Duration,
@@ -137,6 +155,7 @@ impl Scenario {
         Self {
             name,
             zeo_tier: Some(Tier::Full),
+            member_tier: None,
             tier,
             run,
             timeout: TEST_TIMEOUT,
@@ -161,6 +180,12 @@ impl Scenario {
     /// Repeats this test against ZEO in `tier`.
     pub const fn zeo_in(mut self, tier: Tier) -> Self {
         self.zeo_tier = Some(tier);
+        self
+    }
+
+    /// Repeats this test with `relay.memberPorts`, as `member_NAME`.
+    pub const fn also_on_member_ports(mut self) -> Self {
+        self.member_tier = Some(Tier::AllFailures);
         self
     }
 
@@ -230,7 +255,15 @@ fn tests(scenarios: &'static [Scenario]) -> impl Iterator<Item = Test> {
                 scenario,
             })
         });
-    own.chain(repeated)
+    let on_member_ports = scenarios.iter().filter_map(|scenario| {
+        Some(Test {
+            name: format!("{MEMBER}_{}", scenario.name),
+            tier: scenario.member_tier?,
+            interface: Interface::Etcd,
+            scenario,
+        })
+    });
+    own.chain(on_member_ports).chain(repeated)
 }
 
 /// Runs the e2e tests on a local Kubernetes.
@@ -434,6 +467,7 @@ impl Suite {
             remote,
             namespace,
             interface: test.interface,
+            member_ports: test.name.starts_with(MEMBER),
         })
     }
 

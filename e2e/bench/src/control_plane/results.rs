@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 
 use super::cost::Cost;
-use super::stores::{Fault, StoreName};
 use crate::chart::{Row, RowStyle, dot_plot_in};
 use crate::rounded;
+use crate::stores::{Fault, StoreName};
 
 /// The API server fails a write after this long.
 const API_DEADLINE_MS: f64 = 34_000.0;
@@ -17,7 +17,7 @@ const API_DEADLINE_MS: f64 = 34_000.0;
 /// What the API's clients saw of one fault, or of several together.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Outcome {
+pub(crate) struct Outcome {
     pub slowest_ms: f64,
     pub requests: usize,
     pub failed: usize,
@@ -146,7 +146,7 @@ impl Results {
                 note: case.total.describe(),
                 style: match case.store {
                     StoreName::Etcd => RowStyle::Baseline,
-                    StoreName::Relay | StoreName::Ha => RowStyle::Plain,
+                    StoreName::Relay | StoreName::MemberPorts | StoreName::Ha => RowStyle::Plain,
                 },
             }));
         }

@@ -26,7 +26,7 @@ const SYNC_DELAY: &str = "1ms";
 /// Each server's disk stalls for 100 ms at random times, on average every 2 s.
 const STALLS: &str = "100ms/2s";
 /// The operator raises this limit too. The binary's default is below the heatmap's clients.
-const RELAY_CONNECTIONS: &str = "--max-connections=4096";
+const RELAY_CONNECTIONS: &str = "--max-connections=8192";
 const CHECK_PERF_SECONDS: u32 = 60;
 const OBJECTS: u64 = 10_000;
 /// The rate at which the load generators do not pause.
@@ -36,6 +36,7 @@ const RATE_MIN_SHARE: f64 = 0.9;
 
 /// The options of the loads on the default deployment.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Options {
     /// The approximate duration of one round of the loads on the default deployment.
     #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=120))]
@@ -49,6 +50,9 @@ pub struct Options {
     /// Run those loads on a standalone node and one member of etcd instead, without TLS or a relay.
     #[arg(long, conflicts_with = "standby_only")]
     standalone: bool,
+    /// Run the relayed loads on the relay's member ports.
+    #[arg(long, conflicts_with = "standalone")]
+    member_ports: bool,
     /// Let etcd's three members serve gRPC and HTTP on one port, its slower default, instead of
     /// giving them --listen-client-http-urls.
     #[arg(long)]
@@ -232,7 +236,12 @@ impl Bench<'_> {
             tls: Some(tls.clone()),
         }];
         let relay;
-        if load.title.is_some() {
+        if load.title.is_some() && self.options.member_ports {
+            let addresses;
+            (relay, addresses) = cluster.start_member_relay(&[RELAY_CONNECTIONS]).await?;
+            systems[0].urls = addresses.map(|address| format!("https://{address}")).into();
+            systems[0].pids.push(relay.pid()?);
+        } else if load.title.is_some() {
             relay = cluster.start_relay(&[RELAY_CONNECTIONS]).await?;
             systems[0].urls = vec![format!("https://{}", relay.address())];
             systems[0].pids.push(relay.pid()?);

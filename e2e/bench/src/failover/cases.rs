@@ -23,6 +23,7 @@ impl Client {
             Self::Tuned => "Standby, tuned client, -rw",
             Self::Default(Address::HighAvailability) => "Standby, Go client, -ha",
             Self::Default(Address::Relay) => "Standby, Go client, relay",
+            Self::Default(Address::MemberPorts) => "Standby, Go client, member ports",
             Self::Default(Address::ReadWrite) => "Standby, Go client, -rw",
             Self::Default(Address::Nodes) => "Standby, Go client, list of nodes",
             Self::Zeo => "Standby, ZEO client, relay",

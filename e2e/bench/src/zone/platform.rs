@@ -7,14 +7,18 @@ use std::time::Duration;
 use futures::future::{try_join, try_join_all};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
+use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 use serde_json::json;
+use standby_api::v1alpha1::StandbyCluster;
 use tokio::time::{interval, sleep, timeout};
 
 use super::results::{Client, Platform, Results, Run, millis_between};
-use super::{CLIENT, Case, Options};
+use super::{CLIENT, Case, HOSTED, Options};
+use crate::control_plane::{Hosted, with_control_plane};
 use crate::percentile;
 use crate::simulation::{PodKey, Simulation};
+use crate::stores::SPARED;
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::cluster::host::Host;
@@ -28,7 +32,7 @@ use standby_e2e::failover::{WRITES_AROUND, switch_over_to};
 use standby_e2e::faults::{self, FaultGuard};
 use standby_e2e::kubernetes::is_ready;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
-use standby_e2e::load::application::Address;
+use standby_e2e::load::application::{Address, Application};
 use standby_e2e::load::default_client::DefaultClient;
 use standby_e2e::operator;
 use standby_e2e::progress::Progress;
@@ -41,6 +45,8 @@ const RELAY: &str = "  relay: {podTemplate: {spec: {nodeSelector: {kubernetes.io
 const DETECTION: Duration = Duration::from_secs(1);
 /// The interval between the writes that tell when the API is back.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause between lists of all clusters, which load the API.
+const STATUS_POLL: Duration = Duration::from_millis(500);
 /// The API counts as idle after this long with at most [`IDLE_WRITES_MAX`] writes.
 const IDLE_PERIOD: Duration = Duration::from_secs(3);
 const IDLE_WRITES_MAX: u64 = 20;
@@ -61,7 +67,7 @@ pub(super) async fn measure(
     number: u8,
     results: &mut Results,
     progress: &Progress,
-) -> Result<()> {
+) -> anyhow::Result<()> {
     let mut cases = vec![Case::ApiLeader, Case::Connections];
     cases.retain(|case| options.selects(*case));
     if cases.is_empty() {
@@ -72,8 +78,9 @@ pub(super) async fn measure(
     cargo::compile(Profile::Release, &packages, &["standby-fleet"], progress).await?;
     let zonal = ZonalCluster::up(number, progress).await?;
     let setup = Setup::start(&zonal, crate::profile(options.fast), progress).await?;
-    let runs = async {
-        let mut zones = HOSTS.into_iter().cycle();
+    let mut runs = async |mut hosted: Option<&mut Hosted<'_>>| {
+        let may_fail = |name: &_| !options.api_server || *name != SPARED;
+        let mut zones = HOSTS.into_iter().filter(may_fail).cycle();
         let mut existing = 0;
         for count in options.clusters.iter().copied().map(usize::from) {
             let step = progress.counted(&format!("creating {count} simulated clusters"));
@@ -85,14 +92,37 @@ pub(super) async fn measure(
             existing = count;
             for case in &cases {
                 for zone in zones.by_ref().take(options.runs) {
-                    let run = setup.lose_zone(*case, zonal.cluster.host(zone), count);
+                    let run = setup.lose_zone(
+                        *case,
+                        zonal.cluster.host(zone),
+                        count,
+                        hosted.as_deref_mut(),
+                    );
                     results.add(Box::pin(run).await?, progress)?;
                 }
             }
         }
         Ok(())
     };
-    Box::pin(setup.simulation.beside(runs)).await
+    let all = async {
+        if !options.api_server {
+            return runs(None).await;
+        }
+        let application = Application::new(&setup.db).await?;
+        let application = application.on_host(&zonal.cluster.host(SPARED).node());
+        let endpoints = Address::Relay.endpoints(&setup.db).await?;
+        let work = async |hosted: &mut Hosted<'_>| runs(Some(hosted)).await;
+        with_control_plane(
+            &zonal.cluster,
+            (application, endpoints),
+            HOSTED,
+            progress,
+            work,
+        )
+        .await
+    };
+    let all = async { Ok(Box::pin(all).await) };
+    Box::pin(setup.simulation.beside(all)).await?
 }
 
 /// A cluster whose Services kube-proxy ignores, because its four copies would share this machine.
@@ -146,7 +176,13 @@ impl<'a> Setup<'a> {
         })
     }
 
-    async fn lose_zone(&self, case: Case, host: Host, clusters: usize) -> Result<Run> {
+    async fn lose_zone(
+        &self,
+        case: Case,
+        host: Host,
+        clusters: usize,
+        mut hosted: Option<&mut Hosted<'_>>,
+    ) -> anyhow::Result<Run> {
         let cluster = self.db.cluster;
         self.prepare(case, host).await?;
         let leader = operator::operator_leader(cluster).await?;
@@ -170,6 +206,9 @@ impl<'a> Setup<'a> {
         let cut = operators.iter().filter(|_| case == Case::Connections);
         let cut = cut.map(|pod| faults::silence_api_connections(cluster, pod));
         let filters = try_join(try_join_all(silenced), try_join_all(cut));
+        if let Some(hosted) = &mut hosted {
+            hosted.begin().await?;
+        }
         let fault_us = now_us();
         let link_down = network::set_link(cluster.layout, host.name, false);
         let (filters, ()): ((Vec<FaultGuard>, Vec<FaultGuard>), ()) =
@@ -183,6 +222,9 @@ impl<'a> Setup<'a> {
             tokio::try_join!(self.wait_for_api_write(), report_peers, host.power_off())?;
         client.wait_for_acks(WRITES_AROUND).await?;
         client.stop().await?;
+        self.wait_for_statuses(&pods, &real_pods).await?;
+        let statuses_ms = millis_between(fault_us, now_us());
+        let api_server = super::outcome_of_silence(hosted).await?;
 
         let step = self.progress.counted("restoring the zone");
         drop(filters);
@@ -195,6 +237,7 @@ impl<'a> Setup<'a> {
             case,
             zone: host.name.to_string(),
             client: Client::finish(client, &self.db.target().await?, fault_us).await?,
+            api_server,
             platform: Some(Platform {
                 clusters,
                 lost_leading_operator,
@@ -202,6 +245,7 @@ impl<'a> Setup<'a> {
                 interrupted: resumed_ms.len(),
                 half_resumed_ms: percentile(&resumed_ms, 50),
                 all_resumed_ms: percentile(&resumed_ms, 100),
+                statuses_ms,
             }),
         })
     }
@@ -306,6 +350,32 @@ impl<'a> Setup<'a> {
                     .collect())
             },
         )
+        .await
+    }
+
+    /// Waits until no cluster's status gives a role to one of the lost pods.
+    async fn wait_for_statuses(&self, simulated: &[PodKey], real: &[Pod]) -> Result<()> {
+        let real = real
+            .iter()
+            .map(|pod| (pod.namespace().unwrap_or_default(), pod.name_any()));
+        let lost: Vec<PodKey> = real.chain(simulated.iter().cloned()).collect();
+        let is_outdated = |cluster: &&StandbyCluster| {
+            let namespace = cluster.namespace().unwrap_or_default();
+            (cluster.status.iter())
+                .flat_map(|status| status.primary.iter().chain(&status.synchronous))
+                .any(|node| lost.contains(&(namespace.clone(), node.clone())))
+        };
+        let clusters = Api::<StandbyCluster>::all(self.db.cluster.api.client.clone());
+        poll_until("the statuses to follow", IDLE_TIMEOUT, async || {
+            let listed = clusters.list(&ListParams::default()).await;
+            let listed = listed.map_err(|error| error.to_string())?;
+            let outdated = listed.iter().filter(is_outdated).count();
+            if outdated == 0 {
+                return Ok(());
+            }
+            sleep(STATUS_POLL).await;
+            Err(format!("{outdated} are outdated"))
+        })
         .await
     }
 

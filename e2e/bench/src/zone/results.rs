@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::Case;
+use crate::control_plane::Outcome;
 use crate::percentile;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::load::default_client::DefaultClient;
@@ -19,6 +20,8 @@ pub(super) struct Run {
     pub zone: String,
     #[serde(flatten)]
     pub client: Client,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api_server: Option<Outcome>,
     #[serde(flatten)]
     pub platform: Option<Platform>,
 }
@@ -61,6 +64,8 @@ pub(super) struct Platform {
     /// Until half of these, and all of them, could write again.
     pub half_resumed_ms: Option<f64>,
     pub all_resumed_ms: Option<f64>,
+    /// Until every status showed the new roles.
+    pub statuses_ms: f64,
 }
 
 pub(super) fn millis_between(from_us: i64, to_us: i64) -> f64 {
@@ -74,7 +79,13 @@ pub(super) struct Results {
 
 type Figure = fn(&Run) -> Option<f64>;
 
-const FIGURES: [(&str, Figure); 5] = [
+const FIGURES: [(&str, Figure); 7] = [
+    ("slowest request to the hosted API", |run| {
+        Some(run.api_server.as_ref()?.slowest_ms)
+    }),
+    ("all statuses have followed", |run| {
+        Some(run.platform.as_ref()?.statuses_ms)
+    }),
     ("write gap", |run| Some(run.client.gap_ms)),
     ("the API accepts writes", |run| {
         Some(run.platform.as_ref()?.api_ms)

@@ -8,10 +8,12 @@ use std::process::Stdio;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::LocalBoxFuture;
+use standby_api::addresses::MEMBER_PORTS;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
 use super::checker::Verdict;
+use crate::cluster::host::Host;
 use crate::database::{Database, manifest};
 use crate::error::{Error, Result, ensure};
 use crate::kubernetes::{pod_address, tail};
@@ -34,6 +36,10 @@ pub fn plaintext_manifest(name: &str) -> String {
     manifest(name) + "  tls:\n    client: Disabled\n"
 }
 
+fn program() -> Result<PathBuf> {
+    Ok(programs::build_history_checker(&Progress::new())?.path("robustness"))
+}
+
 /// A running mix. Dropping it kills its process.
 pub struct RobustnessLoad {
     child: Child,
@@ -45,22 +51,37 @@ pub struct RobustnessLoad {
 
 impl RobustnessLoad {
     /// Starts one of [`MIXES`] on `-ha`, and on the HA port of each of the current pods.
-    ///
-    /// # Panics
-    /// Never: the program's standard output is piped.
     pub async fn start(db: &Database<'_>, mix: &str) -> Result<Self> {
-        let program = programs::build_history_checker(&Progress::new())?.path("robustness");
         let service = db.service_address("ha").await?;
         let mut endpoints = vec![format!("{service}:{}", db.interface.read_write_port())];
         for node in db.status().await?.nodes {
             let pod = db.pod(&node.name).await?;
             endpoints.push(format!("{}:{HA_PORT}", pod_address(&pod)?));
         }
+        Self::spawn(Command::new(program()?), db, mix, &endpoints)
+    }
+
+    /// Starts one of [`MIXES`] on the member ports of the relay on `host`.
+    pub async fn on_member_ports(db: &Database<'_>, mix: &str, host: Host) -> Result<Self> {
+        let service = db.service_address("relay").await?;
+        let endpoints = MEMBER_PORTS.map(|port| format!("{service}:{port}"));
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--net=/run/netns/{}", host.node()))
+            .arg(program()?);
+        Self::spawn(command, db, mix, &endpoints)
+    }
+
+    fn spawn(
+        mut command: Command,
+        db: &Database<'_>,
+        mix: &str,
+        endpoints: &[String],
+    ) -> Result<Self> {
         let name = format!("{}-{}", db.namespace, now_us());
         let directory = cache_directory().join("histories").join(name);
         std::fs::create_dir_all(&directory).map_err(Error::file("create", &directory))?;
 
-        let mut command = Command::new(program);
         command
             .args(["-mix", mix, "-endpoints", &endpoints.join(",")])
             .arg("-verdict")

@@ -153,9 +153,12 @@ impl Tenant {
         let primary = db.target().await?;
         add_user(&mut client(&using(&primary, &root)).await?, name).await?;
 
-        let endpoint = text("/endpoints/0");
+        let endpoints = [0, 1, 2].map(|at| text(&format!("/endpoints/{at}")));
+        let servers = endpoints
+            .map(|endpoint| format!("https://{endpoint}"))
+            .join(",");
         let names = [(
-            endpoint.replace(":2379", ""),
+            endpoints[0].replace(":2385", ""),
             db.service_address("relay").await?,
         )];
         let host = faults::host_of(db.cluster, &db.replica().await?)?.node();
@@ -163,7 +166,7 @@ impl Tenant {
         application.api_port += number;
         let tls = sign(&application, &ca, name).await?;
         let storage = format!(
-            "--etcd-servers=https://{endpoint}\n--etcd-prefix=/{name}\n--etcd-compaction-interval=0\n\
+            "--etcd-servers={servers}\n--etcd-prefix=/{name}\n--etcd-compaction-interval=0\n\
              --etcd-cafile={files}/ca.crt\n--etcd-certfile={files}/tls.crt\n--etcd-keyfile={files}/tls.key",
             files = application.directory().display()
         );

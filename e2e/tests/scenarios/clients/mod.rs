@@ -15,6 +15,8 @@ pub mod host_relay;
 pub mod hosted_api_server;
 pub mod kamaji;
 pub mod kamaji_connections;
+pub mod member_history;
+pub mod member_lagging;
 pub mod patroni_failover;
 pub mod relay_connections;
 pub mod relay_evicted;

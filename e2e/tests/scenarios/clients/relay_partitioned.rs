@@ -54,9 +54,14 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .wait_for_metric(UNREACHABLE, |value| value == 0)
         .await?;
     if db.interface == Interface::Etcd {
-        // The client opens a connection to the primary, and leaves its watch on the old one.
+        let (series, wanted) = if env.member_ports {
+            ("standby_relay_held_connections", 0)
+        } else {
+            // The client opens a connection to the primary, and leaves its watch on the old one.
+            ("standby_relay_connections", 2)
+        };
         relayed
-            .wait_for_metric("standby_relay_connections", |count| count == 2)
+            .wait_for_metric(series, |count| count == wanted)
             .await?;
         client.wait_for_writes().await?;
         client.expect_failures(failures)?;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use standby_e2e::database::{RELAY, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults::host_of;
 use standby_e2e::load::application::Address;
@@ -16,11 +15,11 @@ use crate::support::planned_changes::{Change, SETTINGS, expect_no_failure};
 const LINGER: Duration = Duration::from_secs(5);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = env.database_with(&(manifest("db") + RELAY)).await?;
-    db.wait_for_relays().await?;
+    let db = env.relayed_database().await?;
+    let address = Address::of_relay(&db).await?;
     for change in [Change::Switchover, Change::Drain, Change::RollingUpdate] {
         let host = host_of(db.cluster, &db.primary().await?)?.node();
-        let client = DefaultClient::start(&db, Address::Relay, &host, SETTINGS).await?;
+        let client = DefaultClient::start(&db, address, &host, SETTINGS).await?;
         Box::pin(expect_no_failure(
             &db,
             change,

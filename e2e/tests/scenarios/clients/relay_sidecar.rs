@@ -30,7 +30,11 @@ const HOST_LOSS_PAUSE_MAX: Duration = Duration::from_secs(2);
 const LINGER: Duration = Duration::from_secs(5);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let db = (env.database_with(&(manifest("db") + "  relay: {mode: Sidecar}\n"))).await?;
+    let relay = format!(
+        "  relay: {{mode: Sidecar, memberPorts: {}}}\n",
+        env.member_ports
+    );
+    let db = env.database_with(&(manifest("db") + &relay)).await?;
     let api = &env.cluster.api;
     let namespace = &env.namespace;
     let pod = labeled_pod(namespace, host_of(db.cluster, &db.replica().await?)?)?;

@@ -54,7 +54,7 @@ impl RelayClient {
     async fn start(db: &Database<'_>, application: Application) -> Result<Self> {
         let client = match db.interface {
             Interface::Etcd => {
-                let endpoints = Address::Relay.endpoints(db).await?;
+                let endpoints = Address::of_relay(db).await?.endpoints(db).await?;
                 let client = DefaultClient::start_as(application, &endpoints, SETTINGS).await?;
                 Self::Etcd(Box::new(client))
             }

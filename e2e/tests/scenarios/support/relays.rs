@@ -6,7 +6,7 @@ use kube::api::ListParams;
 use standby_api::names;
 use standby_e2e::cluster::host::Host;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{Database, RELAY, manifest};
+use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::faults::host_of;
 use standby_e2e::kubernetes::is_ready;
@@ -28,8 +28,7 @@ pub struct Relayed<'a> {
 
 impl<'a> Relayed<'a> {
     pub async fn start(env: &'a TestEnv) -> Result<Self> {
-        let db = env.database_with(&(manifest("db") + RELAY)).await?;
-        db.wait_for_relays().await?;
+        let db = env.relayed_database().await?;
         let host = host_of(db.cluster, &db.replica().await?)?;
         let client = RelayClient::on_host(&db, host).await?;
         let relayed = Self { db, host, client };

@@ -1,7 +1,7 @@
-//! The stores under the API server, and how each fault is injected into them.
+//! The stores that several benchmarks compare, and how each fault is injected into them.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use k8s_openapi::api::core::v1::Pod;
@@ -10,29 +10,33 @@ use kube::api::ListParams;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
-use super::OPERATORS;
 use crate::members::Members;
+use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
 use standby_e2e::cluster::layout::{HOSTS, HostName};
-use standby_e2e::database::{Database, NODE_CONTAINER, RELAY, unthrottled_manifest};
+use standby_e2e::database::{Database, MEMBER_RELAY, NODE_CONTAINER, RELAY, unthrottled_manifest};
 use standby_e2e::failover::switch_over_to;
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::load::application::{Address, Application};
+use standby_e2e::progress::Progress;
 use standby_e2e::{faults, operator};
 
-/// The API server's host, which no fault takes down.
-const SPARED: HostName = HOSTS[0];
+pub(crate) const OPERATORS: u8 = 2;
+/// The clients' host, which no fault takes down.
+pub(crate) const SPARED: HostName = HOSTS[0];
 /// The time that clients need to move to the new primary after a switchover.
 const CLIENTS_MOVED: Duration = Duration::from_secs(6);
 
-/// A store, and the address at which the API server reaches it.
+/// A store, and the address at which clients reach it.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
 )]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum StoreName {
-    /// Standby, through the relay on the API server's host.
+pub(crate) enum StoreName {
+    /// Standby, through the relay on the clients' host.
     Relay,
+    /// Standby, through that relay's member ports.
+    MemberPorts,
     /// Standby, through NAME-ha.
     Ha,
     /// Three members of etcd.
@@ -43,6 +47,7 @@ impl fmt::Display for StoreName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Relay => "Standby, relay",
+            Self::MemberPorts => "Standby, member ports",
             Self::Ha => "Standby, -ha",
             Self::Etcd => "etcd",
         })
@@ -50,9 +55,11 @@ impl fmt::Display for StoreName {
 }
 
 /// For etcd, the primary is the leader, and the standby and the replica are its two followers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
+)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Fault {
+pub(crate) enum Fault {
     PrimaryHostSilent,
     StandbyHostSilent,
     ReplicaHostSilent,
@@ -86,36 +93,92 @@ impl fmt::Display for Fault {
     }
 }
 
-pub(super) trait Store {
-    /// Where the API server runs, and its `--etcd-servers`.
+pub(crate) trait Store {
+    /// Where the clients run, and their endpoints.
     async fn application(&self) -> Result<(Application, Vec<String>)>;
 
     /// The processes whose CPU time and memory count.
     async fn processes(&self) -> Result<Vec<u32>>;
 
-    /// Moves roles so that `fault` spares the API server.
+    /// Moves roles so that `fault` spares the clients.
     async fn prepare(&mut self, _fault: Fault) -> Result<()> {
         Ok(())
     }
 
-    /// Injects `fault`. A rolling update is complete on return.
-    async fn inject(&mut self, fault: Fault) -> Result<()>;
+    /// Injects `fault`, and returns when it began. A rolling update is complete on return.
+    async fn inject(&mut self, fault: Fault) -> Result<Instant>;
+
+    /// Starts a killed process, unless a kubelet does.
+    fn restart(&mut self) -> Result<()> {
+        Ok(())
+    }
 
     /// Reverts the fault, and waits until every member is healthy.
     async fn heal(&mut self) -> Result<()>;
 }
 
-pub(super) struct StandbyStore<'a> {
+/// A benchmark that runs on any store.
+pub(crate) trait Comparison {
+    async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()>;
+
+    /// Creates, measures and removes each store in turn.
+    async fn compare(
+        &mut self,
+        cluster: &Cluster,
+        names: &[StoreName],
+        profile: Profile,
+        progress: &Progress,
+    ) -> Result<()> {
+        if names != [StoreName::Etcd] {
+            operator::install(cluster, OPERATORS, profile, progress).await?;
+        }
+        for &name in names {
+            if name == StoreName::Etcd {
+                let measure = async |members: &mut Members| self.measure(name, members).await;
+                Box::pin(with_members(cluster, progress, measure)).await?;
+            } else {
+                let namespace = cluster.api.namespace("bench-store").await?;
+                let mut store = StandbyStore::create(cluster, &namespace.name, name).await?;
+                Box::pin(self.measure(name, &mut store)).await?;
+                namespace.remove().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Runs `work` with three members of etcd, in a network of their own beside `cluster`.
+pub(crate) async fn with_members(
+    cluster: &Cluster,
+    progress: &Progress,
+    work: impl AsyncFnOnce(&mut Members) -> Result<()>,
+) -> Result<()> {
+    let layout = cluster.layout.second();
+    Cluster::down(layout.number()).await?;
+    let outcome = Box::pin(async {
+        let mut members = Members::start(layout, progress).await?;
+        members.leader().await?;
+        work(&mut members).await
+    })
+    .await;
+    Cluster::down(layout.number()).await?;
+    outcome
+}
+
+struct StandbyStore<'a> {
     db: Database<'a>,
     address: Address,
     /// The pod that the last fault took down.
     victim: Option<Pod>,
+    /// The epoch in which that fault killed the primary, if it did.
+    killed_in: Option<i64>,
 }
 
 impl<'a> StandbyStore<'a> {
     pub async fn create(cluster: &'a Cluster, namespace: &str, name: StoreName) -> Result<Self> {
         let (address, relay) = match name {
             StoreName::Relay => (Address::Relay, RELAY),
+            StoreName::MemberPorts => (Address::MemberPorts, MEMBER_RELAY),
             StoreName::Ha | StoreName::Etcd => (Address::HighAvailability, ""),
         };
         let manifest = unthrottled_manifest("db") + relay;
@@ -125,6 +188,7 @@ impl<'a> StandbyStore<'a> {
             db: Database::apply(cluster, namespace, &serde_yaml::to_string(&manifest)?).await?,
             address,
             victim: None,
+            killed_in: None,
         };
         store.wait_until_ready().await?;
         Ok(store)
@@ -132,7 +196,7 @@ impl<'a> StandbyStore<'a> {
 
     async fn wait_until_ready(&self) -> Result<()> {
         operator::wait_for_operators(self.db.cluster, OPERATORS).await?;
-        if self.address == Address::Relay {
+        if self.address != Address::HighAvailability {
             self.db.wait_for_relays().await?;
         }
         Ok(self.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?)
@@ -181,15 +245,16 @@ impl Store for StandbyStore<'_> {
         Ok(())
     }
 
-    async fn inject(&mut self, fault: Fault) -> Result<()> {
+    async fn inject(&mut self, fault: Fault) -> Result<Instant> {
         let cluster = self.db.cluster;
         let victim = self.victim_of(fault).await?;
+        let epoch = self.db.status().await?.epoch;
+        let began = Instant::now();
         match fault {
             Fault::RollingUpdate => self.db.replace_every_pod().await?,
             Fault::PrimaryKilled => {
-                let epoch = self.db.status().await?.epoch.unwrap_or(0);
                 faults::kill_container(cluster, &victim, NODE_CONTAINER)?;
-                self.db.wait_for_failover_after(epoch).await?;
+                self.killed_in = epoch;
             }
             _ => {
                 let host = faults::host_of(cluster, &victim)?;
@@ -198,10 +263,13 @@ impl Store for StandbyStore<'_> {
             }
         }
         self.victim = Some(victim);
-        Ok(())
+        Ok(began)
     }
 
     async fn heal(&mut self) -> Result<()> {
+        if let Some(epoch) = self.killed_in.take() {
+            self.db.wait_for_failover_after(epoch).await?;
+        }
         faults::heal(self.db.cluster).await?;
         if let Some(victim) = self.victim.take() {
             self.db.wait_until_healthy(&victim.name_any()).await?;
@@ -223,9 +291,10 @@ impl Store for Members {
             .collect())
     }
 
-    async fn inject(&mut self, fault: Fault) -> Result<()> {
+    async fn inject(&mut self, fault: Fault) -> Result<Instant> {
         let leader = self.leader().await?;
         let [first_follower, second_follower] = [1, 2].map(|step| (leader + step) % HOSTS.len());
+        let began = Instant::now();
         match fault {
             Fault::PrimaryHostSilent => self.power_off(leader).await?,
             Fault::StandbyHostSilent => self.power_off(first_follower).await?,
@@ -238,7 +307,15 @@ impl Store for Members {
                 }
             }
         }
-        Ok(())
+        Ok(began)
+    }
+
+    fn restart(&mut self) -> Result<()> {
+        let mut killed = self
+            .processes
+            .iter_mut()
+            .filter(|member| member.pid().is_none());
+        Ok(killed.try_for_each(standby_e2e::etcd::Member::start)?)
     }
 
     async fn heal(&mut self) -> Result<()> {
