@@ -78,6 +78,9 @@ pub const REAPPLY_PER_CLUSTER_MS: u64 = 2_000;
 pub const STATUS_INTERVAL_MS: u64 = 10_000;
 /// How long a change of roles may wait for a batch to write it to the status.
 pub const STATUS_OVERDUE_MS: u64 = 1_000;
+/// How often such a status is written ahead of the batches. Each attempt holds back the background calls
+/// of all clusters, which a webhook that blocks one cluster's status must not do for long.
+pub const STATUS_OVERDUE_ATTEMPTS_MAX: u32 = 3;
 /// The same while a node resyncs. Each write also logs the progress.
 pub const STATUS_INTERVAL_RESYNC_MS: u64 = 3_000;
 /// Minimum time between attempts to adopt the same objects.

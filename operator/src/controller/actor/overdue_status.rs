@@ -7,13 +7,15 @@ use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::Micros;
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::STATUS_OVERDUE_MS;
+use crate::limits::{STATUS_OVERDUE_ATTEMPTS_MAX, STATUS_OVERDUE_MS};
 
 /// Decides when a status overtakes the batches.
 #[derive(Default)]
 pub(super) struct OverdueStatus {
     /// Since when the stored status has had other roles, or since the last attempt to correct it.
     outdated_since: Option<Micros>,
+    /// The attempts since the stored status was last up to date.
+    attempts: u32,
     /// No batch writes a status meanwhile, because the two writes could be reordered.
     pub is_writing: bool,
     /// Cancels the older status at the end of the running batch.
@@ -31,11 +33,15 @@ impl OverdueStatus {
         now: Micros,
     ) -> Option<Micros> {
         // A new generation counts as observed only once its objects are applied.
-        let is_outdated = !self.is_writing
-            && stored.observed_generation == current.observed_generation
+        let is_outdated = stored.observed_generation == current.observed_generation
             && stored.epoch.is_some()
             && (stored.epoch != current.epoch || stored.failovers != current.failovers);
-        self.outdated_since = is_outdated.then(|| self.outdated_since.unwrap_or(now));
+        if !is_outdated {
+            self.attempts = 0;
+        }
+        let may_attempt =
+            is_outdated && !self.is_writing && self.attempts < STATUS_OVERDUE_ATTEMPTS_MAX;
+        self.outdated_since = may_attempt.then(|| self.outdated_since.unwrap_or(now));
         let due = self
             .outdated_since?
             .plus(Micros::from_millis(STATUS_OVERDUE_MS));
@@ -44,6 +50,7 @@ impl OverdueStatus {
 
     pub fn start(&mut self) {
         self.outdated_since = None;
+        self.attempts += 1;
         self.is_writing = true;
         self.needs_rewrite = true;
         std::mem::take(&mut self.superseded).cancel();

@@ -30,3 +30,19 @@ fn only_a_late_change_of_roles_overtakes_the_batch() {
     overdue.is_writing = false;
     assert_eq!(overdue.due_in(&stored, &status(4, 1), wait), Some(wait));
 }
+
+#[test]
+fn a_status_that_keeps_failing_is_left_to_the_batches() {
+    let [old, new] = [2, 3].map(|epoch| status(epoch, 1));
+    let mut overdue = OverdueStatus::default();
+    for _ in 0..STATUS_OVERDUE_ATTEMPTS_MAX {
+        assert!(overdue.due_in(&old, &new, Micros(0)).is_some());
+        overdue.start();
+        assert_eq!(overdue.due_in(&old, &new, Micros(0)), None);
+        overdue.is_writing = false;
+    }
+    assert_eq!(overdue.due_in(&old, &new, Micros(0)), None);
+
+    assert_eq!(overdue.due_in(&new, &new, Micros(0)), None);
+    assert!(overdue.due_in(&new, &status(4, 1), Micros(0)).is_some());
+}
