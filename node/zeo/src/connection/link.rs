@@ -9,7 +9,7 @@ use standby_interface::{Limit, Stream};
 use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
 use standby_zeo_store::Committed;
 use tokio::io::AsyncReadExt as _;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use super::Outcome;
 use super::output::{Meter, Metered, Output, Sink, Stopped};
@@ -46,6 +46,7 @@ enum InputState {
     /// The sender has paused, and the request has left its pool.
     SetAside {
         share: Share,
+        deadline: Instant,
     },
     Complete {
         _share: Share,
@@ -96,9 +97,9 @@ impl Link {
                 read
             }
             Some(LargeInput {
-                state: InputState::SetAside { .. },
+                state: InputState::SetAside { deadline, .. },
                 ..
-            }) => timeout(SUSPENSION_MAX, read)
+            }) => timeout_at(*deadline, read)
                 .await
                 .unwrap_or_else(|elapsed| Err(elapsed.into())),
             _ => read.await,
@@ -115,7 +116,8 @@ impl Link {
         if let Some(large) = &mut self.large_input
             && let Some(share) = self.memory.set_aside(large.size)
         {
-            large.state = InputState::SetAside { share };
+            let deadline = Instant::now() + SUSPENSION_MAX;
+            large.state = InputState::SetAside { share, deadline };
             return Ok(());
         }
         Limit::SlowClient.record(None);
@@ -160,7 +162,7 @@ impl Link {
         let frame = frame::split(&mut self.input, max_bytes).map_err(invalid)?;
         if frame.is_some()
             && let Some(LargeInput { state, .. }) = &mut self.large_input
-            && let InputState::Reading { share, .. } | InputState::SetAside { share } = state
+            && let InputState::Reading { share, .. } | InputState::SetAside { share, .. } = state
         {
             *state = InputState::Complete {
                 _share: std::mem::take(share),
