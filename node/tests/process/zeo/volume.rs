@@ -84,9 +84,11 @@ async fn damaged_record_exits_the_node_and_the_next_start_rebuilds_the_state() {
     catch_up(&cluster, 2).await;
     let mut reader = Zeo::read_only(cluster.node(2)).await.expect("connect");
     assert_eq!(reader.read(36).await.expect("readable"), Some(value(36)));
+    let read = reader.read(37).await;
     assert!(
-        reader.read(37).await.is_err(),
-        "a damaged record was served"
+        read.is_err(),
+        "a damaged record was served as {read:?}: {}",
+        cluster.node(2).log()
     );
     let logged = cluster.node(2).log_tail();
     assert!(logged.contains("fatal error, exiting"), "{logged}");
