@@ -14,6 +14,7 @@ mod listings;
 mod loads;
 mod merge;
 mod output;
+mod pending_undo;
 mod session;
 mod top;
 mod undo;

@@ -13,8 +13,11 @@ use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
 use super::provider::provider;
-use super::remedy::KEY_TYPES;
 use super::version_1::Version1;
+
+/// The usable private keys.
+const KEY_TYPES: &str =
+    "the key must be RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519";
 
 pub(super) const NO_CERTIFICATE: &str = "no PEM certificate found";
 

@@ -8,10 +8,6 @@ use rustls::{CertificateError, Error};
 use super::roots::ExpiredCa;
 use crate::{Limit, rate_limited};
 
-/// The usable private keys.
-pub(super) const KEY_TYPES: &str =
-    "the key must be RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519";
-
 /// Logs why a client's handshake failed, at a limited rate. A probe that only connects and
 /// disconnects causes no warning.
 pub fn log_failed_handshake(client: Option<SocketAddr>, error: &io::Error) {

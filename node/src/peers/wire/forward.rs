@@ -1,59 +1,12 @@
 //! The encoding of forwarded requests and their replies. A follower sends them only to a primary
 //! whose `Welcome` offered forwarding, and a primary only replies.
 
-use bytes::Bytes;
 use standby_core::forward::{Command, Message, Refusal, Ticket};
 use standby_core::{Epoch, Index};
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 
 use super::WireError;
-use super::schema::WireKind;
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireCommands {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(fixed64, tag = "2")]
-    run: u64,
-    #[prost(message, repeated, tag = "3")]
-    commands: Vec<WireCommand>,
-    /// The format level that the commands may use.
-    #[prost(uint32, tag = "4")]
-    pub level: u32,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireCommand {
-    #[prost(uint64, tag = "1")]
-    ticket: u64,
-    #[prost(bytes = "bytes", tag = "2")]
-    payload: Bytes,
-    #[prost(bool, tag = "3")]
-    frees_space: bool,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireRefusal {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(uint64, tag = "2")]
-    ticket: u64,
-    /// Present if the disk is full. Any other reason is treated as overload.
-    #[prost(uint64, optional, tag = "3")]
-    free_bytes: Option<u64>,
-    #[prost(uint64, tag = "4")]
-    needed_bytes: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct WireCommit {
-    #[prost(uint64, tag = "1")]
-    epoch: u64,
-    #[prost(uint64, tag = "2")]
-    commit: u64,
-    #[prost(uint64, optional, tag = "3")]
-    read: Option<u64>,
-}
+use super::schema::{WireCommand, WireCommands, WireCommit, WireKind, WireRefusal};
 
 pub(super) fn encode(message: &Message) -> WireKind {
     match *message {

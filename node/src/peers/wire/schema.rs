@@ -5,8 +5,6 @@ use bytes::Bytes;
 use standby_control::v1;
 use standby_core::{Epoch, Index, Position};
 
-use super::forward::{WireCommands, WireCommit, WireRefusal};
-
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct WirePosition {
     #[prost(uint64, tag = "1")]
@@ -162,4 +160,50 @@ impl From<WirePosition> for Position {
     fn from(position: WirePosition) -> Self {
         Self::new(Epoch(position.epoch), Index(position.index))
     }
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireCommands {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(fixed64, tag = "2")]
+    pub run: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub commands: Vec<WireCommand>,
+    /// The format level that the commands may use.
+    #[prost(uint32, tag = "4")]
+    pub level: u32,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireCommand {
+    #[prost(uint64, tag = "1")]
+    pub ticket: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub payload: Bytes,
+    #[prost(bool, tag = "3")]
+    pub frees_space: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireRefusal {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub ticket: u64,
+    /// Present if the disk is full. Any other reason is treated as overload.
+    #[prost(uint64, optional, tag = "3")]
+    pub free_bytes: Option<u64>,
+    #[prost(uint64, tag = "4")]
+    pub needed_bytes: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireCommit {
+    #[prost(uint64, tag = "1")]
+    pub epoch: u64,
+    #[prost(uint64, tag = "2")]
+    pub commit: u64,
+    #[prost(uint64, optional, tag = "3")]
+    pub read: Option<u64>,
 }

@@ -12,7 +12,7 @@ use standby_zeo_store::{Command, Metadata, Reader, StageId};
 use tokio::io::AsyncReadExt as _;
 
 use super::Outcome;
-use super::undo::Undo;
+use super::pending_undo::Undo;
 use crate::commit::{Conflict, Refusal, Transaction, Vote, split_piece};
 use crate::errors::{Failure, missing_object, transaction_error, transient_error};
 use crate::limits::{BLOB_BYTES_MAX, TRANSACTION_OBJECT_BYTES, UNRESERVED_BYTES};

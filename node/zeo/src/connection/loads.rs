@@ -6,8 +6,8 @@ use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Load, Reader, Revision, StoreError};
 
 use super::arguments::Arguments;
+use super::pending_undo::PENDING_SERIAL;
 use super::top::count_load;
-use super::undo::PENDING_SERIAL;
 use super::{Connection, Outcome, Reply};
 use crate::errors::{missing_object, value_error};
 use crate::limits::MESSAGE_OVERHEAD_BYTES;

@@ -3,7 +3,6 @@
 //! An object that still has the undone state gets its previous state back. If it changed later, the
 //! client merges the previous state into the newest one, as it does for a write conflict.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 use std::sync::Arc;
 
@@ -12,57 +11,12 @@ use standby_zeo_protocol::{Oid, Tid, Value, record};
 use standby_zeo_store::{Change, Reader, Record, Records};
 
 use super::draft::Draft;
-use super::listings::undo_id_to_tid;
+use super::pending_undo::{Deferred, PENDING_SERIAL, failure};
 use super::vote::merge_request;
 use super::{Connection, Outcome};
 use crate::commit::{Conflict, Refusal};
-use crate::errors::{Failure, undo_error};
-use crate::limits::{BATCH_BYTES, BATCH_ITEMS, CONFLICT_BYTES_MAX, CONFLICTS_MAX, UNDOS_MAX};
+use crate::limits::{BATCH_BYTES, BATCH_ITEMS, CONFLICT_BYTES_MAX, CONFLICTS_MAX};
 use crate::shared::Shared;
-
-/// The serial under which a client loads and replaces a state that an earlier undo of the same
-/// transaction produced.
-pub(super) const PENDING_SERIAL: Tid = Tid::MAX;
-
-/// The undo work that remains in a transaction.
-#[derive(Default)]
-pub(super) struct Undo {
-    requested: Vec<Tid>,
-    /// Per object, the undone transactions from the first one that needs a merge.
-    deferred: BTreeMap<Oid, Deferred>,
-}
-
-struct Deferred {
-    undone: VecDeque<Tid>,
-    /// Whether the client has been asked to merge the first one.
-    asked: bool,
-}
-
-impl Undo {
-    pub(super) fn request(&mut self, id: &[u8]) -> Outcome {
-        if self.requested.len() == UNDOS_MAX {
-            return Err(failure(
-                None,
-                format!("at most {UNDOS_MAX} transactions can be undone at once"),
-            ));
-        }
-        self.requested
-            .push(undo_id_to_tid(id).ok_or_else(|| failure(None, "invalid transaction ID"))?);
-        Ok(())
-    }
-
-    /// Records that the client has stored the object, which completes a requested merge.
-    pub(super) fn merged(&mut self, oid: Oid) {
-        if let Some(deferred) = self
-            .deferred
-            .get_mut(&oid)
-            .filter(|deferred| deferred.asked)
-        {
-            deferred.undone.pop_front();
-            deferred.asked = false;
-        }
-    }
-}
 
 /// The revisions that decide how one record is undone.
 struct Step {
@@ -294,8 +248,4 @@ fn may_resolve(unresolvable: &[String], data: &[u8]) -> bool {
             })
     };
     !record::class_name(data).is_some_and(listed)
-}
-
-fn failure(oid: Option<Oid>, reason: impl std::fmt::Display) -> Failure {
-    undo_error(oid, reason).into()
 }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::arguments::Arguments;
 use super::draft::Draft;
-use super::undo::PENDING_SERIAL;
+use super::pending_undo::PENDING_SERIAL;
 use super::{Connection, NONE, Outcome, Reply};
 use crate::diagnosis;
 use crate::errors::{Failure, transaction_error};

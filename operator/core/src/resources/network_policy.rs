@@ -10,7 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
-use super::{feed, limits, meta, relay, service};
+use super::{feed, limits, meta, service};
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
@@ -29,9 +29,12 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let forwarders = profile.forwards_requests.then(|| nodes.clone());
     let clients = sources.iter().map(source).chain(forwarders);
     let clients = (!sources.is_empty()).then(|| clients.collect());
+    let has_host_relays = cluster
+        .relay
+        .iter()
+        .any(|relay| relay.routing.has_host_relays());
     // Without a namespace selector, the relay's labels count only in the cluster's own namespace.
-    let admits_relay =
-        relay::on_hosts(cluster).is_some() && !cluster.never_promoted && !sources.is_empty();
+    let admits_relay = has_host_relays && !cluster.never_promoted && !sources.is_empty();
     let relay = admits_relay.then(|| vec![pods(meta::relay_selector_labels(&cluster.name))]);
     let open_feed = cluster
         .sites
