@@ -11,6 +11,7 @@ use standby_e2e::cluster::simulated::secret_text;
 use standby_e2e::error::{Result, ensure};
 
 use super::kubelet::Record;
+use super::operations::Operation;
 use super::trust::Credentials;
 
 /// The API group and the resource of everything that the operator creates.
@@ -154,7 +155,13 @@ impl Objects {
 
 impl EndState {
     /// Normalizes the objects `now` in `namespace`. `before` has them from before the operation.
-    pub fn new(namespace: &str, before: &Objects, now: &Objects, record: &Record) -> Result<Self> {
+    pub fn new(
+        namespace: &str,
+        operation: Operation,
+        before: &Objects,
+        now: &Objects,
+        record: &Record,
+    ) -> Result<Self> {
         let mut state = Self::default();
         let cluster = now.get("standbyclusters", "db");
         for ((resource, name), object) in &now.0 {
@@ -164,6 +171,14 @@ impl EndState {
         }
         state.add(CA_CHANGED, &json!(before.authority() != now.authority()));
         state.deletions.clone_from(&record.deletions);
+        // This operation picks its node by role, and runs differ in which node has that role.
+        if operation == Operation::ReplaceVolume {
+            for (_, pod) in before.0.keys().filter(|(resource, _)| *resource == "pods") {
+                for deletion in &mut state.deletions {
+                    *deletion = deletion.replace(pod, before.role_of(pod));
+                }
+            }
+        }
         state.deletions.sort();
         let id = text(&now.get("standbyviews", "db")["spec"]["clusterId"]);
         for value in state.values.values_mut() {
@@ -217,19 +232,16 @@ impl EndState {
         state
     }
 
-    /// Fails if more was deleted than in `expected`, which no waiting can undo.
+    /// Fails if anything was deleted that was not in `expected`, which no waiting can undo.
     pub fn check_deletions(&self, expected: &Self) -> Result<()> {
-        ensure(self.deletions.len() <= expected.deletions.len(), || {
-            self.describe_deletions(expected)
-        })
-    }
-
-    /// Names are left out, because runs differ in which node is the replica.
-    fn deleted_kinds(&self) -> Vec<&str> {
-        self.deletions
+        let are_expected = self
+            .deletions
             .iter()
-            .filter_map(|deletion| deletion.split(' ').next())
-            .collect()
+            .all(|deletion| expected.deletions.contains(deletion));
+        ensure(
+            are_expected && self.deletions.len() <= expected.deletions.len(),
+            || self.describe_deletions(expected),
+        )
     }
 
     fn describe_deletions(&self, expected: &Self) -> String {
@@ -253,8 +265,7 @@ impl EndState {
                 (actual != expected).then(|| format!("{path} is {actual}, expected {expected}"))
             })
             .chain(
-                (self.deleted_kinds() != expected.deleted_kinds())
-                    .then(|| self.describe_deletions(expected)),
+                (self.deletions != expected.deletions).then(|| self.describe_deletions(expected)),
             )
             .collect()
     }

@@ -127,7 +127,13 @@ impl Run<'_> {
         loop {
             self.wait_until_quiet(case.operation, deadline).await?;
             let now = Objects::read(self.client, self.namespace).await?;
-            let state = EndState::new(self.namespace, before, &now, &self.record.lock())?;
+            let state = EndState::new(
+                self.namespace,
+                case.operation,
+                before,
+                &now,
+                &self.record.lock(),
+            )?;
             if let Some(expected) = case.expected {
                 state.check_deletions(expected)?;
             }
