@@ -39,7 +39,7 @@ impl Plugin {
         let binary = Profile::Fast.binary(BINARY);
         if !binary.exists() {
             let text = format!(
-                "{} is missing: `cargo xtask demo` compiles it",
+                "{} is missing: it is compiled together with the tests' images",
                 binary.display()
             );
             return Err(Error::Unexpected(text));

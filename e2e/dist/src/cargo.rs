@@ -22,7 +22,9 @@ const PREBUILT: &str = "STANDBY_PREBUILT";
 /// The Cargo profile of a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Profile {
-    /// Compiles quickly. For the demo and the e2e tests; defined in `.cargo/config.toml`.
+    /// Unoptimized. For the demo; defined in `.cargo/config.toml`.
+    Demo,
+    /// Compiles quickly. For the e2e tests; defined in `.cargo/config.toml`.
     Fast,
     /// The profile that users run. For benchmarks and `cargo xtask images`.
     Release,
@@ -31,6 +33,7 @@ pub enum Profile {
 impl Profile {
     fn name(self) -> &'static str {
         match self {
+            Self::Demo => "demo",
             Self::Fast => "fast",
             Self::Release => "release",
         }

@@ -44,13 +44,13 @@ const NAMESPACE: &str = "default";
 pub async fn run(options: &Options) -> Result<()> {
     let progress = Progress::new();
     // First, so that an idle Kubernetes takes no CPU time from the compiler.
-    images::build(Profile::Fast, &progress).await?;
+    images::build(Profile::Demo, &progress).await?;
     let cluster = if options.keep {
         Cluster::attach_or_up(options.number, &progress).await?
     } else {
         Cluster::up(options.number, &progress).await?
     };
-    operator::install(&cluster, 2, Profile::Fast, &progress).await?;
+    operator::install(&cluster, 2, Profile::Demo, &progress).await?;
 
     let name = name(options.interface);
     let manifest = manifest(options);
@@ -210,6 +210,6 @@ fn print_next_steps(cluster: &Cluster, name: &str, progress: &Progress) {
          To remove everything: cargo xtask down",
         cluster.layout.kubeconfig().display(),
         cluster.layout.bin().display(),
-        Profile::Fast.binary(plugin::BINARY).display(),
+        Profile::Demo.binary(plugin::BINARY).display(),
     ));
 }
