@@ -10,14 +10,22 @@ use crate::error::{Error, Result};
 use crate::limits::GONE_TIMEOUT;
 
 const ROOT: &str = "/sys/fs/cgroup";
-/// The cgroup v1 hierarchies that the kubelet and runc use.
+/// The cgroup v1 hierarchies that the kubelet and runc use, and the v2 hierarchy beside them.
 const CONTROLLERS: &[&str] = &[
     "cpu", "cpuacct", "cpuset", "memory", "devices", "freezer", "blkio", "pids", "systemd",
+    "unified",
 ];
 
 /// Whether the machine has the unified hierarchy only.
 pub fn is_unified() -> bool {
     Path::new(ROOT).join("cgroup.controllers").exists()
+}
+
+/// The directory of the cgroup `name` in the v2 hierarchy.
+pub fn v2_directory(name: &str) -> PathBuf {
+    Path::new(ROOT)
+        .join(if is_unified() { "" } else { "unified" })
+        .join(name)
 }
 
 /// The directories of the cgroup `name` in every mounted hierarchy.

@@ -3,9 +3,12 @@
 
 use serde_json::{Value, json};
 
+use super::cgroup;
+use super::data_plane::DataPlane;
 use super::host::Host;
 use super::network::POD_BRIDGE;
 use crate::error::{Error, Result};
+use crate::paths::repository;
 use crate::programs::Programs;
 
 /// The sandbox image.
@@ -30,13 +33,16 @@ pub fn write(host: Host, programs: &Programs) -> Result<()> {
         let path = directory.join(sub);
         std::fs::create_dir_all(&path).map_err(Error::file("create", path))?;
     }
-    let files = [
-        ("containerd.toml", containerd(host, programs)),
-        (CNI_FILE, pretty(&cni(host, true))),
+    let data_plane = DataPlane::selected()?;
+    let mut files = vec![
+        ("containerd.toml", containerd(host, programs, &data_plane)),
         ("kubelet.json", pretty(&kubelet(host))),
-        ("kube-proxy.json", pretty(&kube_proxy(host))),
-        ("init", init(host, programs)),
+        ("init", init(host, programs, &data_plane)),
     ];
+    if let DataPlane::KubeProxy(mode) = data_plane {
+        files.push((CNI_FILE, pretty(&cni(host, true))));
+        files.push(("kube-proxy.json", pretty(&kube_proxy(host, mode))));
+    }
     for (name, text) in files {
         let path = directory.join(name);
         std::fs::write(&path, text).map_err(Error::file("write", path))?;
@@ -53,7 +59,7 @@ pub fn drop_pod_ipv4(host: Host) -> Result<()> {
 
 /// The configuration of the switch's kube-proxy, which gives the test machine access to Services.
 pub fn switch_proxy(host: Host) -> String {
-    pretty(&kube_proxy(host))
+    pretty(&kube_proxy(host, "nftables"))
 }
 
 fn pretty(value: &Value) -> String {
@@ -61,12 +67,15 @@ fn pretty(value: &Value) -> String {
 }
 
 /// Version 2 of the format, which both containerd 1.6 and 2 read.
-fn containerd(host: Host, programs: &Programs) -> String {
+fn containerd(host: Host, programs: &Programs, data_plane: &DataPlane) -> String {
     let directory = host.directory();
     let directory = directory.display();
     let socket = host.socket();
     let runc = programs.text("runc");
-    let bin = programs.directory_of("bridge").display().to_string();
+    let bin = match data_plane {
+        DataPlane::KubeProxy(_) => programs.directory_of("bridge").display().to_string(),
+        DataPlane::Cilium(built) => built.join("bin").display().to_string(),
+    };
     format!(
         r#"version = 2
 root = "{directory}/containerd"
@@ -191,11 +200,11 @@ fn kubelet(host: Host) -> Value {
     })
 }
 
-fn kube_proxy(host: Host) -> Value {
+fn kube_proxy(host: Host, mode: &str) -> Value {
     json!({
         "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
         "kind": "KubeProxyConfiguration",
-        "mode": "nftables",
+        "mode": mode,
         "hostnameOverride": host.node(),
         "clientConnection": {
             "kubeconfig": host.layout.pki().join("kube-proxy.kubeconfig"),
@@ -237,7 +246,7 @@ fn policy_rules(host: Host) -> String {
 /// The host's init script. It waits for the file `go` before it starts anything that needs the API
 /// server, because a kubelet that cannot reach it backs off. After a power cycle the file already
 /// exists.
-fn init(host: Host, programs: &Programs) -> String {
+fn init(host: Host, programs: &Programs, data_plane: &DataPlane) -> String {
     let directory = host.directory();
     let directory = directory.display();
     let node = host.node();
@@ -258,7 +267,30 @@ fn init(host: Host, programs: &Programs) -> String {
     let kube_proxy = program("kube-proxy");
     let provisioner = program("provisioner");
     let netpol = program("netpol");
-    let policy_rules = policy_rules(host);
+    let (policy_rules, start_data_plane) = match data_plane {
+        DataPlane::KubeProxy(_) => (
+            policy_rules(host),
+            format!(
+                "{kube_proxy} --config={directory}/kube-proxy.json >> {directory}/logs/kube-proxy.log 2>&1 &\n\
+                 {netpol} --kubeconfig={pki}/netpol.kubeconfig --queue={POLICY_QUEUE} >> {directory}/logs/netpol.log 2>&1 &"
+            ),
+        ),
+        DataPlane::Cilium(built) => {
+            let words = [
+                repository().join("e2e/cilium/agent.sh"),
+                built.clone(),
+                host.directory(),
+                cgroup::v2_directory(&node),
+                programs.directory_of("bridge").join("loopback"),
+            ];
+            let command = words.map(|word| quoted(&word.to_string_lossy())).join(" ");
+            let pods = host.layout.pod_subnet(host.name);
+            (
+                String::new(),
+                format!("bash {command} {pods} >> {directory}/logs/cilium.log 2>&1 &"),
+            )
+        }
+    };
     format!(
         r#"export PATH={path}
 hostname {node}
@@ -277,8 +309,7 @@ done
 {containerd} --config {directory}/containerd.toml >> {directory}/logs/containerd.log 2>&1 &
 (
   until [ -e {directory}/go ]; do sleep 0.05; done
-  {kube_proxy} --config={directory}/kube-proxy.json >> {directory}/logs/kube-proxy.log 2>&1 &
-  {netpol} --kubeconfig={pki}/netpol.kubeconfig --queue={POLICY_QUEUE} >> {directory}/logs/netpol.log 2>&1 &
+  {start_data_plane}
   {provisioner} --kubeconfig={pki}/provisioner.kubeconfig --host={node} \
     --folder={directory}/volumes >> {directory}/logs/provisioner.log 2>&1 &
   until [ -S {directory}/containerd.sock ]; do sleep 0.05; done

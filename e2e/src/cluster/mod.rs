@@ -3,6 +3,7 @@
 
 pub mod cgroup;
 pub mod control_plane;
+pub mod data_plane;
 pub mod host;
 mod host_files;
 pub mod layout;

@@ -11,6 +11,8 @@ use standby_api::addresses::MEMBER_PORTS;
 use tempfile::TempDir;
 use tokio::process::Command;
 
+use crate::cluster::cgroup;
+use crate::cluster::data_plane::DataPlane;
 use crate::cluster::layout::{API_PORT, Layout};
 use crate::database::Database;
 use crate::error::{Error, Result};
@@ -157,13 +159,18 @@ impl Application {
 
     /// Runs `program` in a mount namespace with the application's `/etc/hosts`.
     pub fn command(&self, program: &Path) -> Command {
-        let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+        let mut script = r#"mount --bind "$0" /etc/hosts && exec "$@""#.to_owned();
+        if let (Some(node), Ok(DataPlane::Cilium(_))) = (&self.node, DataPlane::selected()) {
+            // Cilium translates a Service's address in the sockets of its host's cgroup.
+            let members = cgroup::v2_directory(node).join("host/cgroup.procs");
+            script = format!("echo $$ > {} && {script}", members.display());
+        }
         let of_pod = self.pod_process.map(|pid| format!("/proc/{pid}/ns/net"));
         let network = of_pod.or(self.node.as_ref().map(|node| format!("/run/netns/{node}")));
         let enter = |network| ["nsenter".to_owned(), format!("--net={network}")];
         let mut command = Command::new("unshare");
         command
-            .args(["--mount", "sh", "-c", script])
+            .args(["--mount", "sh", "-c", &script])
             .arg(self.directory().join("hosts"))
             .args(network.into_iter().flat_map(enter))
             .arg(program)
