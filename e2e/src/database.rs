@@ -21,9 +21,7 @@ use crate::command::poll_until;
 use crate::error::{Error, Result};
 use crate::interface::Interface;
 use crate::kubernetes::{is_ready, pod_address};
-use crate::limits::{
-    CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT, SERVICE_UPDATE,
-};
+use crate::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use standby_workload::{Target, Tls};
 
 /// The container name in a node's pod.
@@ -149,14 +147,11 @@ impl<'a> Database<'a> {
         .await
     }
 
-    /// Waits until the relay is ready on every host, and its Service leads there. Until then, its
-    /// fallback may connect a client to a node, with which the client would then fail.
+    /// Waits until the relay is ready on every host.
     pub async fn wait_for_relays(&self) -> Result<()> {
         let ready = |status: &StandbyClusterStatus| condition(status, "RelayReady");
         self.wait_for_status("the relays", CLUSTER_READY_TIMEOUT, ready)
-            .await?;
-        tokio::time::sleep(SERVICE_UPDATE).await;
-        Ok(())
+            .await
     }
 
     /// Waits until the condition of type `kind` has the given reason.

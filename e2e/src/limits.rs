@@ -36,9 +36,6 @@ pub const DEFAULT_CLIENT_DEADLINE_MS: u64 = 2_000;
 /// leader's host. Its connections are not visible from outside.
 pub const OPERATOR_WARM_UP: Duration = Duration::from_secs(1);
 
-/// How long kube-proxy may take to apply a change. It leaves a second between two updates.
-pub const SERVICE_UPDATE: Duration = Duration::from_secs(2);
-
 /// The default timeout of one e2e test.
 pub const TEST_TIMEOUT: Duration = Duration::from_mins(5);
 /// Timeout of one published etcd or Kubernetes test. The longest allows itself 200 s.

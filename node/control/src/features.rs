@@ -17,6 +17,8 @@ pub const FORWARD: &str = "forward";
 pub const SCRUB: &str = "scrub";
 /// The node admits a mirror on its control port, and reports `mirroring`.
 pub const MIRROR: &str = "mirror";
+/// On its client port, a follower forwards the requests of clients that bypass their relay.
+pub const FALLBACK: &str = "fallback";
 /// The node accepts a snapshot that names parts which its source has lost.
 pub const LOSSES: &str = "losses";
 /// The mirror takes the goals `CANCEL` and `FORCE`.

@@ -13,6 +13,7 @@ mod diagnosis;
 mod dispatch;
 mod endpoint;
 mod etcd;
+mod fallback;
 mod frame_cursor;
 mod front;
 mod gzip;
@@ -58,6 +59,7 @@ pub trait Handler:
     Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>
     + Clone
     + Send
+    + Sync
     + 'static
 {
 }
@@ -70,6 +72,7 @@ impl<S> Handler for S where
             Future: Send + 'static,
         > + Clone
         + Send
+        + Sync
         + 'static
 {
 }

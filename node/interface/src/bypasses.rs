@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 
-use crate::limits::SERVICE_UPDATE;
+use crate::limits::{SERVICE_UPDATE, SERVICE_UPDATE_MAX};
 
 /// The end of the name of a relay's Service.
 const RELAY_SUFFIX: &str = "-relay";
@@ -31,6 +32,18 @@ struct Inner {
     hosts: Mutex<BTreeSet<String>>,
     relay_returned: Notify,
     must_reconnect: watch::Sender<()>,
+}
+
+impl Inner {
+    fn is_relay(&self, source: IpAddr) -> bool {
+        self.relays.lock().contains_key(&source.to_canonical())
+    }
+}
+
+/// Whether a host name, which may have a port, is that of a relay's Service.
+fn names_relay(server_name: &str) -> bool {
+    let service = server_name.split(['.', ':']).next();
+    service.is_some_and(|service| service.ends_with(RELAY_SUFFIX))
 }
 
 /// Counts an address as a relay's until this is dropped.
@@ -70,13 +83,30 @@ impl Bypasses {
     }
 
     /// Resolves the futures of [`Bypasses::must_reconnect`] after each return of a relay, as soon
-    /// as the Service leads to it. It runs until it is dropped.
+    /// as the Service should lead to it. In case the Service was late, that is repeated once all relays
+    /// have been back for a while. It runs until it is dropped.
     pub async fn run(self, service_delay: Duration) {
+        let returned = &self.0.relay_returned;
+        returned.notified().await;
         loop {
-            self.0.relay_returned.notified().await;
-            tokio::time::sleep(SERVICE_UPDATE + service_delay).await;
+            sleep(SERVICE_UPDATE + service_delay).await;
             self.0.must_reconnect.send_replace(());
+            if timeout(SERVICE_UPDATE_MAX, returned.notified())
+                .await
+                .is_err()
+            {
+                if self.0.hosts.lock().is_empty() {
+                    self.0.must_reconnect.send_replace(());
+                }
+                returned.notified().await;
+            }
         }
+    }
+
+    /// Whether a client that asked for `server_name` from `source` has bypassed its relay.
+    #[must_use]
+    pub fn is_bypass(&self, server_name: &str, source: IpAddr) -> bool {
+        names_relay(server_name) && !self.0.is_relay(source)
     }
 
     /// Resolves when the client that has just asked for `server_name` from `source` should
@@ -86,16 +116,14 @@ impl Bypasses {
         server_name: Option<&str>,
         source: Option<IpAddr>,
     ) -> impl Future<Output = ()> + use<> {
-        let service = server_name.and_then(|name| name.split('.').next());
-        let names_relay = service.is_some_and(|service| service.ends_with(RELAY_SUFFIX));
-        let source = source.filter(|_| names_relay);
+        let source = source.filter(|_| server_name.is_some_and(names_relay));
         let inner = Arc::clone(&self.0);
         let mut signals = inner.must_reconnect.subscribe();
         async move {
             while let Some(source) = source
                 && signals.changed().await.is_ok()
             {
-                if !inner.relays.lock().contains_key(&source.to_canonical()) {
+                if !inner.is_relay(source) {
                     return;
                 }
             }

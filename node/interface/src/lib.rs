@@ -21,7 +21,7 @@ mod writer;
 
 pub use bypasses::{Bypasses, KnownRelay};
 pub use connections::{ConnectionLimits, ConnectionSlots};
-pub use departures::Departures;
+pub use departures::{Departure, Departures};
 pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
     OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,

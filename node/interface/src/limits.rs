@@ -22,6 +22,8 @@ pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 pub const TLS_SILENCE: Duration = Duration::from_secs(2);
 /// How long a change to a Service usually takes to reach every host, with a margin.
 pub const SERVICE_UPDATE: Duration = Duration::from_secs(3);
+/// The same if the API server or the hosts are overloaded.
+pub const SERVICE_UPDATE_MAX: Duration = Duration::from_mins(1);
 /// A request or a hold of the commit lock that takes this long is logged.
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
 /// The lines of the request log that may wait for standard error.

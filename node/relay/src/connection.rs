@@ -14,7 +14,7 @@ use crate::address::NodeAddress;
 use crate::cluster::{Access, Event};
 use crate::limits::{
     ABANDONED_AFTER, ABANDONED_CHECK_INTERVAL, CONNECT_PAUSE_MAX, CONNECT_PAUSE_MIN,
-    CONNECT_TIMEOUT, PACING_PERIOD, REFUSAL_WITHIN,
+    CONNECT_TIMEOUT, PACING_PERIOD, REFUSAL_WITHIN, STOPPING_HOLD,
 };
 use crate::metrics::Reason;
 use crate::pipe::{self, End};
@@ -113,6 +113,7 @@ async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstrea
     tokio::select! {
         biased;
         () = abandoned(client) => return None,
+        () = belongs_to_successor(state), if matches!(route.access, Access::Member(_)) => return None,
         upstream = connect_to_node(state, route, &mut failure) => {
             let is_abandoned = began.elapsed() >= ABANDONED_AFTER && has_closed(client).await;
             return upstream.filter(|_| !is_abandoned);
@@ -132,6 +133,12 @@ async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstrea
         );
     }
     None
+}
+
+/// Resolves once a held connection should rather wait at the relay that replaces this one.
+async fn belongs_to_successor(state: &State) {
+    state.gradual_stop.cancelled().await;
+    sleep(STOPPING_HOLD).await;
 }
 
 /// Resolves once the client has given up, so that its request is not delivered long afterwards.

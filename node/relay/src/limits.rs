@@ -21,8 +21,8 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 10;
 pub const PROBE_CONNECTIONS_MAX: usize = 128;
 /// File descriptors kept from clients, for the connections to probe ports, DNS and the runtime.
 pub const FILES_RESERVED: u64 = 256;
-/// Size of the one buffer that all connections share.
-pub const COPY_BYTES: usize = 64 << 10;
+/// Size of the one buffer that all connections share. One call can then empty a receive buffer.
+pub const COPY_BYTES: usize = 2 * SOCKET_BUFFER_BYTES;
 /// Size requested for each send and receive buffer of a relayed socket. Linux doubles it.
 pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 /// The kernel's memory for one direction of a connection whose reader has stopped. It is a receive
@@ -138,5 +138,12 @@ pub const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// How long a relay behind a Service keeps running after SIGTERM even when idle, because kube-proxy
 /// may still route to it.
 pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
+/// The time over which nodes move the clients of a stopping relay, if its shutdown timeout allows that.
+pub const GRADUAL_STOP_MS: u64 = 30_000;
+/// The shutdown timeout that does. It leaves time for the last clients' requests.
+pub const GRADUAL_STOP_TIMEOUT_MIN_MS: u32 = 40_000;
+/// How long a relay that stops gradually holds a connection to a member port. It is less than
+/// [`SHUTDOWN_DELAY`], so that no connection reaches its node after the announcement.
+pub const STOPPING_HOLD: Duration = Duration::from_secs(1);
 /// Shortest interval between warnings about rejected connections.
 pub const WARNING_INTERVAL: Duration = Duration::from_secs(10);

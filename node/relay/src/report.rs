@@ -15,6 +15,9 @@ pub const PING: u8 = 0x05;
 /// finds it slow. The node then asks the clients that are connected from the relay's address to
 /// reconnect. Older nodes take it for a ping.
 pub const STOPPING: u8 = 0x04;
+/// The byte that accompanies [`STOPPING`] if the node may take [`crate::limits::GRADUAL_STOP_MS`] to ask
+/// all clients. Older nodes ask them at once.
+pub const GRADUALLY: u8 = 0x07;
 /// The byte that follows a ping while the relay has clients on its member ports. The node then
 /// measures the delays in [`Member`]. Older nodes take it for a ping.
 pub const MEASURE: u8 = 0x06;

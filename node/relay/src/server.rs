@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::Access;
 use crate::connection::Route;
-use crate::limits::{ACCEPT_PAUSE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY};
+use crate::limits::{ACCEPT_PAUSE, GRADUAL_STOP_TIMEOUT_MIN_MS, MEMBER_HOLD_MIN, SHUTDOWN_DELAY};
 use crate::metrics::Reason;
 use crate::options::Options;
 use crate::probe::Probes;
@@ -187,6 +187,9 @@ impl Clients<'_> {
         tracing::info!(connections = self.tasks.len(), "termination requested");
         let drained = async {
             if !self.options.listen.ip().is_loopback() {
+                if self.options.shutdown_timeout_ms >= GRADUAL_STOP_TIMEOUT_MIN_MS {
+                    self.state.gradual_stop.cancel();
+                }
                 sleep(SHUTDOWN_DELAY).await;
                 // By now the Service leads to this relay's successor.
                 self.state.announce_stop();

@@ -173,6 +173,8 @@ struct Inner {
 #[derive(Debug)]
 pub struct State {
     pub backlogs: Backlogs,
+    /// Canceled when the relay begins to stop, if it has the time to move its clients gradually.
+    pub gradual_stop: CancellationToken,
     has_member_ports: bool,
     inner: Mutex<Inner>,
     /// The nodes for new connections, indexed by [`Access`].
@@ -190,6 +192,7 @@ impl State {
     ) -> Self {
         Self {
             has_member_ports,
+            gradual_stop: CancellationToken::new(),
             backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),

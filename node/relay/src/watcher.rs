@@ -15,7 +15,7 @@ use crate::limits::{
     HOST_CHECK_TIMEOUT, MESSAGE_BYTES_MAX, PING_INTERVAL, POLL_INTERVAL_HOLDING, REDIAL_PAUSE,
     REPLY_TIMEOUT,
 };
-use crate::report::{MEASURE, PING, READINESS_REQUEST, Readiness, Report, STOPPING};
+use crate::report::{GRADUALLY, MEASURE, PING, READINESS_REQUEST, Readiness, Report, STOPPING};
 use crate::state::{Link, State};
 
 type Lines = FramedRead<TcpStream, LinesCodec>;
@@ -129,7 +129,10 @@ impl Watcher {
     async fn ping(&self, lines: &mut Lines) -> io::Result<()> {
         let ping = self.link.next_ping();
         let mut message = vec![PING];
-        message.extend(self.link.take_stop_announcement().then_some(STOPPING));
+        if self.link.take_stop_announcement() {
+            message.push(STOPPING);
+            message.extend(self.state.gradual_stop.is_cancelled().then_some(GRADUALLY));
+        }
         message.extend(self.state.has_member_connections().then_some(MEASURE));
         lines.get_mut().write_all(&message).await?;
         loop {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
-use standby_interface::{Bypasses, Departures, Role, RoleInfo, Slot};
-use standby_relay::limits::NODES_MAX;
-use standby_relay::report::{MEASURE, Report, STOPPING};
+use standby_interface::{Bypasses, Departure, Departures, Role, RoleInfo, Slot};
+use standby_relay::limits::{GRADUAL_STOP_MS, NODES_MAX};
+use standby_relay::report::{GRADUALLY, MEASURE, Report, STOPPING};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -99,7 +99,15 @@ impl RoleStreams {
             changed = role.changed() => (false, changed.is_ok()),
         };
         if pings.contains(&STOPPING) {
-            self.departures.announce(stream.peer_addr()?.ip());
+            let departure = if pings.contains(&GRADUALLY) {
+                Departure::Gradual {
+                    period_ms: GRADUAL_STOP_MS,
+                }
+            } else {
+                Departure::Immediate
+            };
+            self.departures
+                .announce(stream.peer_addr()?.ip(), departure);
         }
         if pings.contains(&MEASURE) && (self.sources.member_port)().is_some() {
             self.sources.read_delay.request();

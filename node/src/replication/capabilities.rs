@@ -37,6 +37,7 @@ impl Capabilities {
             features::SCRUB,
             features::LOSSES,
             features::MIRROR,
+            features::FALLBACK,
         ];
         Self {
             features: features.map(str::to_owned).into(),

@@ -381,3 +381,35 @@ async fn move_leader_answers_once_the_new_primary_serves() {
     let moved = timeout(TIMEOUT, moved).await.expect("in time");
     moved.expect("no panic").expect("MoveLeader succeeds");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn on_its_client_port_a_follower_forwards_only_for_clients_that_named_the_relay() {
+    let cluster = start::<Client>(3).await;
+    let mut reader = client(&cluster, 2).await;
+    for (host, writes) in [
+        ("db-ro:2379", 0),
+        ("db-relay:2379", 1),
+        ("db-relay.shop.svc", 2),
+        ("db-r.my-relay", 2),
+    ] {
+        let body = r#"{"key": "aw=="}"#;
+        let request = format!(
+            "POST /v3/kv/put HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+            body.len()
+        );
+        let mut stream = TcpStream::connect(cluster.node(2).client_address())
+            .await
+            .expect("connect");
+        stream.write_all(request.as_bytes()).await.expect("send");
+        let mut response = String::new();
+        timeout(TIMEOUT, stream.read_to_string(&mut response))
+            .await
+            .expect("in time")
+            .expect("a response");
+        assert_eq!(
+            version(&mut reader, "k").await.expect("get"),
+            writes,
+            "{host}: {response}"
+        );
+    }
+}

@@ -228,3 +228,5 @@ pub const HOSTS_WITHOUT_RELAY_PUSHED_MAX: usize = 64;
 pub const HOSTS_WITHOUT_RELAY_LISTED_MAX: usize = 16;
 /// The hosts that one clause of a condition's message names.
 pub const HOSTS_IN_MESSAGE_MAX: usize = 5;
+/// How long kube-proxy may take to apply a change. It leaves a second between two updates.
+pub const SERVICE_UPDATE_MS: u64 = 2_000;

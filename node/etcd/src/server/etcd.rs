@@ -14,6 +14,7 @@ use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
 use super::diagnosis::DiagnosisHandler;
 use super::dispatch::{Dispatch, GrpcServices};
+use super::fallback::SharedFallback;
 use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
@@ -163,9 +164,15 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             traffic,
         };
 
+        let fallback = SharedFallback::default();
         let serving = endpoints.into_iter().map(|endpoint| {
             let front = front(measured.clone(), endpoint.traffic);
-            self.connections.serve(endpoint, front, shutdown.clone())
+            let fallback = match endpoint.traffic {
+                Traffic::All => Arc::clone(&fallback),
+                _ => SharedFallback::default(),
+            };
+            self.connections
+                .serve_with_fallback(endpoint, front, fallback, shutdown.clone())
         });
         let serving = async {
             futures::future::join_all(serving).await;
@@ -176,7 +183,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
                 return Ok(());
             };
             let front = front(measured.with_service(dispatch), Traffic::All);
-            port.serve(node, &self.connections, front, shutdown.clone())
+            port.serve(node, &self.connections, front, &fallback, shutdown.clone())
                 .await
         };
         let result = futures::future::try_join(serving, serving_ha).await;

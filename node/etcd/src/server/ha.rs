@@ -8,6 +8,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::fallback::{Fallback, SharedFallback};
 use super::rebalance::rebalance_when_stable;
 use super::{ClientServer, CloseSignals, Endpoint, EndpointTls, Handler, Traffic};
 use crate::limits::{HA_OPEN_RETRY_MS, HA_REBALANCE_AFTER_MS};
@@ -32,12 +33,14 @@ pub struct HaPort {
 }
 
 impl HaPort {
-    /// Serves `service` until `shutdown`, within the limits of the `client_port`.
-    pub(super) async fn serve<R: Replication<Outcome>>(
+    /// Serves `service` until `shutdown`, within the limits of the `client_port`. That port gets the
+    /// service as its `fallback`.
+    pub(super) async fn serve<R: Replication<Outcome>, S: Handler>(
         self,
         node: Node<R>,
         client_port: &ClientServer,
-        service: impl Handler,
+        service: S,
+        fallback: &SharedFallback<S>,
         shutdown: CancellationToken,
     ) -> Result<(), ServeError> {
         let opened = shutdown.run_until_cancelled(caught_up(&node)).await;
@@ -52,6 +55,12 @@ impl HaPort {
             })
         };
         let endpoint = listen("--ha-listen", &self.port)?;
+        fallback.get_or_init(|| Fallback {
+            service: service.clone(),
+            role: node.replication().role(),
+            bypasses: client_port.bypasses.clone(),
+            close_signals: self.close_signals.clone(),
+        });
         let connections = client_port.sibling(self.close_signals.clone());
         let member_connections = client_port.sibling(self.close_signals);
         let mut serving = Vec::new();

@@ -19,7 +19,8 @@ use hyper_util::server::conn::auto::Builder;
 use standby_diagnosis::top::Top;
 use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ConnectionLimits, ConnectionSlots, Departures, MemberInfo, Slot, Stream, rate_limited,
+    Bypasses, ConnectionLimits, ConnectionSlots, Departure, Departures, MemberInfo, Slot, Stream,
+    rate_limited,
 };
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -31,6 +32,7 @@ use super::coalesce::Coalescing;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
+use super::fallback::{FallbackRoute, SharedFallback};
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
@@ -106,6 +108,18 @@ impl ClientServer {
         service: impl Handler,
         shutdown: CancellationToken,
     ) {
+        self.serve_with_fallback(endpoint, service, SharedFallback::default(), shutdown)
+            .await;
+    }
+
+    /// Like [`Self::serve`], with another service for the clients that bypass their relay.
+    pub(super) async fn serve_with_fallback<S: Handler>(
+        &self,
+        endpoint: Endpoint,
+        service: S,
+        fallback: SharedFallback<S>,
+        shutdown: CancellationToken,
+    ) {
         while let Some(accepted) = shutdown.run_until_cancelled(self.accept(&endpoint)).await {
             let Some((stream, address, slot)) = accepted else {
                 continue;
@@ -113,6 +127,7 @@ impl ClientServer {
             let connection = Connection {
                 server: self.clone(),
                 service: service.clone(),
+                fallback: Arc::clone(&fallback),
                 address,
                 slot,
             };
@@ -175,6 +190,7 @@ enum Close {
 struct Connection<S> {
     server: ClientServer,
     service: S,
+    fallback: SharedFallback<S>,
     address: Option<SocketAddr>,
     /// The client counts as identified after a certificate or a request.
     slot: Slot,
@@ -203,6 +219,8 @@ impl<S: Handler> Connection<S> {
     async fn serve_http(self, established: Established, generation: Generation) {
         let peer = established.peer;
         let service = self.service;
+        let peer_ip = self.address.map(|address| address.ip());
+        let fallback = FallbackRoute::new(self.fallback, established.server_name.clone(), peer_ip);
         let slot = Arc::new(self.slot);
         if peer.is_some() {
             slot.identify();
@@ -235,7 +253,8 @@ impl<S: Handler> Connection<S> {
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
             }
-            respond(&service, &calls, request, Arc::clone(&on_reject))
+            let service = fallback.service(&request).unwrap_or(&service);
+            respond(service, &calls, request, Arc::clone(&on_reject))
         });
         let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
         let reader = call::Throttled::new(reader, &shared);
@@ -245,7 +264,6 @@ impl<S: Handler> Connection<S> {
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
-        let peer_ip = self.address.map(|address| address.ip());
         let relay_stops = self.server.departures.of(peer_ip);
         let server_name = established.server_name.as_deref();
         let relay_returns = self.server.bypasses.must_reconnect(server_name, peer_ip);
@@ -263,7 +281,10 @@ impl<S: Handler> Connection<S> {
                 },
                 () = shared.activity.must_reconnect.cancelled() => Close::WithStreams,
                 () = generation.closing.cancelled() => Close::Gracefully,
-                () = relay_stops => Close::Gracefully,
+                departure = relay_stops => match departure {
+                    Departure::Immediate => Close::Gracefully,
+                    Departure::Gradual { .. } => Close::WithStreams,
+                },
                 () = relay_returns => Close::WithStreams,
                 () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
                 () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,

@@ -1,5 +1,4 @@
 use futures::FutureExt as _;
-use tokio::time::sleep;
 
 use super::*;
 
@@ -52,4 +51,16 @@ async fn clients_reconnect_only_after_a_relay_has_returned_to_the_service() {
     let late = client();
     sleep(SERVICE_DELAY).await;
     assert_eq!(early.now_or_never().and(late.now_or_never()), Some(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_of_a_late_service_reconnects_unless_a_relay_is_still_missing() {
+    for (still_missing, reconnects) in [(&[][..], true), (&["b"], false)] {
+        let bypasses = started(&["a", "b"]);
+        set(&bypasses, still_missing);
+        sleep(2 * SERVICE_DELAY).await;
+        let client = bypasses.must_reconnect(Some("db-relay"), "10.0.0.2".parse().ok());
+        sleep(SERVICE_UPDATE_MAX).await;
+        assert_eq!(client.now_or_never().is_some(), reconnects);
+    }
 }

@@ -122,6 +122,7 @@ async fn report_lists_capabilities_and_lag() {
         features::SCRUB,
         features::LOSSES,
         features::MIRROR,
+        features::FALLBACK,
     ];
     assert_eq!(report.features, expected);
     assert_eq!((report.level, report.level_max), (1, 2));

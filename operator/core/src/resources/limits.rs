@@ -59,6 +59,10 @@ pub const RELAY_SURGE: &str = "50%";
 /// How long a replaced relay keeps serving, so that kube-proxy learns of the new one first. With
 /// `minReadySeconds` instead, the `DaemonSet` controller can lose its timer and stall the update.
 pub const RELAY_PRE_STOP_SECONDS: i64 = 5;
+/// How long a replaced relay with member ports may take to move its clients, one after another.
+pub const RELAY_MEMBER_SHUTDOWN_MS: u32 = 40_000;
+/// The grace period of its pod, in addition to the delay of Services.
+pub const RELAY_MEMBER_GRACE_SECONDS: i64 = 50;
 
 /// Mount path of the nodes' addresses in a relay's pod.
 pub const RELAY_NODES_DIR: &str = "/etc/standby/relay";

@@ -59,6 +59,7 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
             port: port.into(),
             target_port: Some(IntOrString::Int(port.into())),
             protocol: Some("TCP".to_owned()),
+            app_protocol: service::app_protocol(cluster),
             ..ServicePort::default()
         });
     }
@@ -198,6 +199,9 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
             run_as_non_root: context.run_as_non_root,
             seccomp_profile: context.seccomp_profile,
             ..PodSecurityContext::default()
+        }),
+        termination_grace_period_seconds: relay.has_member_ports.then(|| {
+            limits::RELAY_MEMBER_GRACE_SECONDS + cluster.service_delay.as_secs().cast_signed()
         }),
         tolerations: Some(vec![Toleration {
             operator: Some("Exists".to_owned()),

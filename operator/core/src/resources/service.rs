@@ -111,6 +111,12 @@ pub(super) fn further_relay_ports(
     members.chain(read_only.map(|port| ("read-only", port)))
 }
 
+/// Without this, Istio waits for the client's first bytes to detect the protocol, but a ZEO server
+/// speaks first.
+pub(super) fn app_protocol(cluster: &ValidatedCluster) -> Option<String> {
+    (cluster.interface == Interface::Zeo).then(|| "tcp".to_owned())
+}
+
 pub(super) fn from_template(
     cluster: &ValidatedCluster,
     name: String,
@@ -135,8 +141,8 @@ pub(super) fn from_template(
                 port: port.into(),
                 target_port: Some(IntOrString::Int(target_port.into())),
                 node_port: template.node_port,
+                app_protocol: app_protocol(cluster),
                 protocol: Some("TCP".to_owned()),
-                ..ServicePort::default()
             }]),
             ..ServiceSpec::default()
         }),

@@ -35,8 +35,8 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
     let name = addresses::relay_name(&cluster.name);
     if !facts.routing.has_host_relays() {
         let message = format!(
-            "relays run only as sidecars, in pods with the label {}; {name} leads other clients \
-             straight to the primary",
+            "relays run only as sidecars, which the label {} adds if the chart's policy is installed; \
+             {name} leads other clients straight to the primary",
             names::LABEL_RELAY_FOR
         );
         return (RelayReason::Sidecar, message);
@@ -64,12 +64,21 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
     } else if hosts.ready < hosts.desired {
         let message = format!("{summary}{effects}; see the pods and Events of DaemonSet {name}");
         (RelayReason::HostsNotReady, message)
+    } else if let Some(host) = still_bypassed(inputs, facts) {
+        let message = format!("{summary}; waiting for Service {name} to lead to the one on {host}");
+        (RelayReason::Starting, message)
     } else if hosts.updated < hosts.desired {
         let message = format!("{summary}, {} of them up to date{effects}", hosts.updated);
         (RelayReason::Updating, message)
     } else {
         (RelayReason::Running, format!("{summary}{effects}"))
     }
+}
+
+/// A host whose relay is ready, but may not get all of its new connections yet.
+fn still_bypassed<'a>(inputs: Inputs<'a>, facts: &RelayFacts) -> Option<&'a str> {
+    let mut bypassed = inputs.tracker.bypassed_hosts.at(inputs.moment.now);
+    bypassed.find(|host| facts.uncovered_hosts(|_| true).all(|other| other != *host))
 }
 
 /// The value of `status.hostsWithoutRelay`. The `DaemonSet` decides whether any host lacks a relay,

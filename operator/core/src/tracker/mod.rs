@@ -2,6 +2,7 @@
 //! operator takes over, which costs time or status detail but never safety.
 
 mod blocked_rollout;
+mod bypassed_hosts;
 mod committed;
 mod failover;
 mod forwarders;
@@ -21,6 +22,7 @@ use standby_api::v1alpha1::{FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;
+use self::bypassed_hosts::BypassedHosts;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::forwarders::Forwarders;
@@ -87,6 +89,7 @@ pub struct Tracker {
     pub(crate) catching_up: BTreeMap<String, Contact>,
     /// The node that a rolling update is waiting for.
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
+    pub(crate) bypassed_hosts: BypassedHosts,
     pub(crate) committed: Committed,
     pub(crate) forwarders: Forwarders,
     pub(crate) read_leases: ReadLeases,

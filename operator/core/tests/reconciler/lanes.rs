@@ -5,7 +5,10 @@ use std::sync::Arc;
 use serde_json::json;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Micros;
-use standby_operator_core::model::{BackupFacts, Event, cluster_facts};
+use standby_operator_core::limits::SERVICE_UPDATE_MS;
+use standby_operator_core::model::{
+    BackupFacts, Event, HostWithoutRelay, RelayAbsence, RelayHosts, cluster_facts,
+};
 use standby_operator_core::reconciler::background::{
     Batch, Schedule, Urgency, WriteError, WriteResult,
 };
@@ -102,6 +105,42 @@ fn the_fallback_moves_urgently_while_the_objects_of_the_relay_are_still_being_ap
         finish(driver, batches, &Ok(()));
     }
     assert!(schedule(driver, &[]).batches.is_empty());
+}
+
+#[test]
+fn relay_ready_waits_until_the_fallback_has_left_the_service() {
+    let is_ready = |schedule: &Schedule| {
+        let mut conditions = schedule.status.conditions.iter();
+        conditions.any(|condition| condition.type_ == "RelayReady" && condition.status == "True")
+    };
+    let driver = &mut with_relay(&json!({"fallback": "Direct"}));
+    let starting = HostWithoutRelay {
+        absence: RelayAbsence::Pending,
+        name: "a".into(),
+    };
+    driver.world.cluster.relay.as_mut().unwrap().uncovered = Some(vec![starting]);
+    let batches = schedule(driver, &[]).batches;
+    finish(driver, batches, &Ok(()));
+
+    let relay = driver.world.cluster.relay.as_mut().unwrap();
+    relay.uncovered = Some(Vec::new());
+    relay.hosts = Some(RelayHosts {
+        desired: 1,
+        ready: 1,
+        updated: 1,
+        isolated: 0,
+    });
+    let removal = schedule(driver, &[]);
+    assert!(!is_ready(&removal));
+    driver.operator.advance(2 * SERVICE_UPDATE_MS);
+    assert!(!is_ready(&schedule(driver, &[])));
+
+    finish(driver, removal.batches, &Ok(()));
+    let written = schedule(driver, &[]);
+    assert!(!is_ready(&written));
+    assert!(written.deferred.unwrap() <= Micros::from_millis(SERVICE_UPDATE_MS));
+    driver.operator.advance(SERVICE_UPDATE_MS);
+    assert!(is_ready(&schedule(driver, &[])));
 }
 
 #[test]

@@ -265,7 +265,7 @@ fn bad_templates_are_refused() {
 }
 
 #[test]
-fn member_ports_have_one_number_in_the_service_its_fallbacks_and_the_policies() {
+fn every_port_has_one_number_in_the_service_its_fallbacks_and_the_policies() {
     let cluster = valid_with(
         &json!({"relay": {"fallback": "Direct", "memberPorts": true}, "networkPolicy": {"egress": true}}),
     );
@@ -273,7 +273,10 @@ fn member_ports_have_one_number_in_the_service_its_fallbacks_and_the_policies() 
     for (object, field) in [
         (json!(service(&cluster))["spec"].clone(), "targetPort"),
         (json!(relay_primary(&cluster, Family::V4, &[])), "port"),
-        (json!(relay_followers(&cluster, Family::V4, &[])), "port"),
+        (
+            json!(relay_followers(&cluster, Family::V4, &[], false)),
+            "port",
+        ),
         (rules["ingress"][0].clone(), "port"),
         (rules["egress"][0].clone(), "port"),
         (
@@ -281,8 +284,8 @@ fn member_ports_have_one_number_in_the_service_its_fallbacks_and_the_policies() 
             "port",
         ),
     ] {
-        let numbers = [1, 2, 3].map(|at| object["ports"][at][field].clone());
-        assert_eq!(numbers, [2385, 2386, 2387], "{object}");
+        let numbers = [0, 1, 2, 3].map(|at| object["ports"][at][field].clone());
+        assert_eq!(numbers, [2379, 2385, 2386, 2387], "{object}");
     }
     assert_eq!(built_from(&cluster), built_from(&valid_with(&json!({}))));
 }
@@ -297,5 +300,15 @@ fn member_ports_need_three_etcd_nodes() {
     assert_refused(
         &json!({"relay": relay, "instances": 2}),
         "needs at least 3 nodes",
+    );
+}
+
+#[test]
+fn the_ports_of_zeo_are_declared_as_plain_tcp() {
+    let cluster = valid_with(&json!({"relay": {}, "interface": "Zeo"}));
+    let ports = &json!(service(&cluster))["spec"]["ports"];
+    assert_eq!(
+        [&ports[0]["appProtocol"], &ports[1]["appProtocol"]],
+        ["tcp", "tcp"]
     );
 }

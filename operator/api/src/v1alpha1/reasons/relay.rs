@@ -7,7 +7,7 @@ string_enum! {
         Running = "Running",
         /// Every selected host runs a ready relay, and some are being replaced.
         Updating = "Updating",
-        /// Kubernetes has not processed the `DaemonSet` yet.
+        /// Kubernetes has not processed the `DaemonSet` yet, or the Service does not lead to a new relay yet.
         Starting = "Starting",
         /// A selected host has no ready relay.
         HostsNotReady = "HostsNotReady",

@@ -21,6 +21,7 @@ use crate::reconciler::endpoint::endpoint_targets;
 use crate::resources::endpoint_slice::{self, StandIn, Target};
 use crate::resources::service::{self, Access};
 use crate::resources::{endpoints, relay};
+use crate::rules::relay::hosts_awaiting_relay;
 use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Refusals, Route, Tracker, Writer};
 
@@ -129,6 +130,16 @@ impl RouteLane {
             tracker.refusals.clear(Writer::Route(route));
             return Vec::new();
         };
+        if route == Route::Relay {
+            let is_written = desired
+                .slices
+                .as_deref()
+                .is_none_or(|slices| self.slices == Some(digests(slices)));
+            let awaiting = hosts_awaiting_relay(&inputs.round.observation);
+            tracker
+                .bypassed_hosts
+                .observe(awaiting, is_written, cluster.service_delay, now);
+        }
         let is_cached = desired.matches.first().is_some_and(Option::is_some);
         if !is_cached && !has_main_services(inputs) {
             return Vec::new();
@@ -283,6 +294,7 @@ fn fallback_slices(inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Vec<Endpoin
             inputs.cluster,
             family,
             &followers,
+            fallbacks.needs_ha_port,
         ));
     }
     Some(slices)

@@ -120,7 +120,11 @@ impl Reconciler {
             archiver: plan.config,
             mirror: plan.mirror,
             events: plan.events,
-            deferred: lanes.retry_in(now).chain(plan.requeue_after).min(),
+            deferred: lanes
+                .retry_in(now)
+                .chain(plan.requeue_after)
+                .chain(self.tracker.bypassed_hosts.next_change_in(now))
+                .min(),
         }
     }
 

@@ -93,6 +93,12 @@ fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
         relay
             .has_member_ports
             .then(|| ("STANDBY_RELAY_MEMBER_LISTEN", members.join(","))),
+        relay.has_member_ports.then(|| {
+            (
+                "STANDBY_RELAY_SHUTDOWN_TIMEOUT_MS",
+                limits::RELAY_MEMBER_SHUTDOWN_MS.to_string(),
+            )
+        }),
         read_only.map(|port| ("STANDBY_RELAY_READ_LISTEN", format!("0.0.0.0:{port}"))),
         Some(("STANDBY_RELAY_NODES_FILE", nodes_file)),
     ];
