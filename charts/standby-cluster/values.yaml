@@ -34,7 +34,7 @@ kamaji:
   caSecret: ""
   # The name of the DataStore, which is not namespaced. Defaults to the cluster's name.
   dataStoreName: ""
-  # Kamaji before edge-26.2.5 refuses a DataStore whose Secrets do not exist yet. For it, install with
+  # Kamaji before 26.6.1-edge cannot use a DataStore whose Secrets do not exist yet. For it, install with
   # false, and upgrade with true once cert-manager has issued them.
   createDataStore: true
   # Replaces the default memory of spec.resources. A node takes 8,192 connections for each Gi, and a

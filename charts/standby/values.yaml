@@ -79,7 +79,8 @@ admissionPolicies: auto
 # a Kubernetes with MutatingAdmissionPolicies, which are on by default from 1.36.
 relaySidecar:
   enabled: true
-  # The sidecar's resources. If empty, it requests 10m of CPU and 8Mi of memory.
+  # The sidecar's resources. If empty, it requests 10m of CPU and 8Mi of memory. They are adapted to a pod
+  # with limits, and to LimitRanges.
   resources: {}
 
 serviceAccount:

@@ -34,16 +34,29 @@ true
 {{- end -}}
 {{- end -}}
 
-{{/* The API version of the policy that injects relays. Empty if the chart does not install it. */}}
+{{/* The API version of the policy that injects relays. Empty if Kubernetes has none. Offline, Helm
+     knows only the version of Kubernetes, and no kinds. */}}
 {{- define "standby.relaySidecarApiVersion" -}}
-{{- $isEnabled := ne (toString (.Values.relaySidecar | default dict).enabled) "false" -}}
-{{- if and $isEnabled (include "standby.admissionPolicies" .) -}}
-{{- if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy" -}}
+{{- $kinds := .Capabilities.APIVersions -}}
+{{- if or ($kinds.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy") (semverCompare ">=1.36.0-0" .Capabilities.KubeVersion.Version) -}}
 v1
-{{- else if .Capabilities.APIVersions.Has "admissionregistration.k8s.io/v1beta1/MutatingAdmissionPolicy" -}}
+{{- else if $kinds.Has "admissionregistration.k8s.io/v1beta1/MutatingAdmissionPolicy" -}}
 v1beta1
 {{- end -}}
 {{- end -}}
+
+{{/* The name of the policies for sidecars. Empty if the chart installs none. */}}
+{{- define "standby.relaySidecarName" -}}
+{{- $isEnabled := ne (toString (.Values.relaySidecar | default dict).enabled) "false" -}}
+{{- if and $isEnabled (include "standby.admissionPolicies" .) -}}
+{{ include "standby.fullname" . }}-{{ .Release.Namespace }}-relay-sidecar
+{{- end -}}
+{{- end -}}
+
+{{/* A CEL expression: whether the label of a pod that asks for a relay is valid. */}}
+{{- define "standby.relaySidecarIsValid" -}}
+{{- $dnsLabel := "[a-z0-9]([-a-z0-9]*[a-z0-9])?" -}}
+{{- printf "object.metadata.labels['standby.dev/relay-for'].matches('^%[1]s([.]%[1]s)?(_%[1]s([.]%[1]s)?){0,3}$')" $dnsLabel | quote -}}
 {{- end -}}
 
 {{/* Matches the creation of the pods that ask for a relay. */}}

@@ -1,9 +1,9 @@
 {{- $version := include "standby.relaySidecarApiVersion" . }}
-{{- if $version }}
-{{- $name := printf "%s-%s-relay-sidecar" (include "standby.fullname" .) .Release.Namespace }}
+{{- $name := include "standby.relaySidecarName" . }}
+{{- if and $name $version }}
 {{- $settings := .Values.relaySidecar | default dict }}
 {{- /* The values of a map in CEL must have one type, so all quantities become strings. */}}
-{{- $resources := dict }}
+{{- $resources := dict "requests" dict "limits" dict }}
 {{- range $kind, $amounts := $settings.resources | default (dict "requests" (dict "cpu" "10m" "memory" "8Mi")) }}
 {{- $strings := dict }}
 {{- range $resource, $amount := $amounts }}
@@ -11,8 +11,6 @@
 {{- end }}
 {{- $_ := set $resources $kind $strings }}
 {{- end }}
-{{- $dnsLabel := "[a-z0-9]([-a-z0-9]*[a-z0-9])?" }}
-{{- $isValid := printf "object.metadata.labels['standby.dev/relay-for'].matches('^%[1]s([.]%[1]s)?(_%[1]s([.]%[1]s)?){0,3}$')" $dnsLabel }}
 # Gives a pod with the label standby.dev/relay-for a relay for each cluster that the label names, and
 # points the names of that cluster's Service NAME-relay at it. `kubectl standby sidecar` prints the
 # same change as a patch.
@@ -29,12 +27,24 @@ spec:
     {{- include "standby.relaySidecarPods" . | nindent 4 }}
   matchConditions:
     - name: valid-label
-      expression: {{ $isValid | quote }}
+      expression: {{ include "standby.relaySidecarIsValid" . }}
     # There, the sidecars of two pods would compete for the same ports.
     - name: no-host-network
       expression: "!object.spec.?hostNetwork.orValue(false)"
     - name: no-sidecar-yet
       expression: "!object.spec.?initContainers.orValue([]).exists(container, container.name == 'standby-relay')"
+    {{- with .Values.nodeImage.architecture }}
+    - name: same-architecture
+      expression: >-
+        object.spec.?nodeSelector[?'kubernetes.io/arch'].orValue({{ toJson . }}) == {{ toJson . }}
+    {{- end }}
+    {{- with .Values.watchNamespaces }}
+    # Other namespaces may belong to another release, with another image.
+    - name: watched-cluster
+      expression: >-
+        (object.metadata.labels['standby.dev/relay-for'].split('_')[0] + '.' + request.namespace).split('.')[1]
+        in {{ toJson . }}
+    {{- end }}
   variables:
     - name: stores
       expression: >-
@@ -42,6 +52,41 @@ spec:
         .map(store, (store.contains('.') ? store : store + '.' + request.namespace).split('.'))
     - name: positions
       expression: "[0, 1, 2, 3].filter(position, position < size(variables.stores))"
+    - name: isGuaranteed
+      expression: >-
+        object.spec.containers.all(container, ['cpu', 'memory'].all(resource,
+          container.?resources.?limits[?resource].orValue('none') == container.?resources.?requests[?resource].orValue('')))
+    # If all of the pod's containers have a limit, a quota may require one of the relay too. It is no
+    # higher than the first container's, which a LimitRange therefore allows. An empty amount is not set.
+    {{- range $resource, $limit := dict "cpu" "250m" "memory" "128Mi" }}
+    - name: {{ $resource }}Annotation
+      expression: "object.metadata.?annotations[?'standby.dev/relay-{{ $resource }}'].orValue('')"
+    - name: {{ $resource }}Limit
+      expression: >-
+        variables.{{ $resource }}Annotation != '' ? variables.{{ $resource }}Annotation
+        : has(object.spec.resources) ? ''
+        {{- with get $resources.limits $resource }}
+        : {{ toJson . }}
+        {{- else }}
+        : !object.spec.containers.all(container, container.?resources.?limits.?{{ $resource }}.hasValue()) ? ''
+        : quantity(object.spec.containers[0].resources.limits.{{ $resource }}).isLessThan(quantity('{{ $limit }}'))
+          ? object.spec.containers[0].resources.limits.{{ $resource }}
+        : '{{ $limit }}'
+        {{- end }}
+    {{- $request := get $resources.requests $resource }}
+    - name: {{ $resource }}Request
+      expression: >-
+        variables.{{ $resource }}Annotation != '' || has(object.spec.resources) || variables.isGuaranteed
+        || variables.{{ $resource }}Limit != '' && quantity(variables.{{ $resource }}Limit).isLessThan(quantity({{ $request | default "0" | toJson }}))
+        ? variables.{{ $resource }}Limit : {{ toJson $request }}
+    {{- end }}
+    # Istio redirects probes to its proxy, which may start only after all init containers. So a startup
+    # probe would never succeed, and the liveness probe must wait for the proxy.
+    - name: hasIstio
+      expression: >-
+        object.spec.containers.exists(container, container.name == 'istio-proxy')
+        || ['istio-injection', 'istio.io/rev', 'sidecar.istio.io/inject'].exists(label,
+          !(object.metadata.labels[?label].or(dyn(namespaceObject).metadata.?labels[?label]).orValue('false') in ['false', 'disabled']))
     # The policy cannot know a cluster's interface, so the relay opens the ports of both at first.
     - name: containers
       expression: >-
@@ -62,19 +107,25 @@ spec:
             'name': 'STANDBY_RELAY_MEMBER_LISTEN',
             'value': ['2385', '2386', '2387'].map(port, '127.0.0.' + string(position + 1) + ':' + port).join(',')
           }]),
-          'startupProbe': dyn({
-            'httpGet': dyn({'path': dyn('/livez'), 'port': dyn(23820 + position)}),
-            'periodSeconds': dyn(1),
-            'failureThreshold': dyn(60)
-          }),
           'livenessProbe': dyn({
             'httpGet': dyn({'path': dyn('/livez'), 'port': dyn(23820 + position)}),
+            'initialDelaySeconds': dyn(variables.hasIstio ? 600 : 5),
             'periodSeconds': dyn(1),
             'timeoutSeconds': dyn(2),
             'failureThreshold': dyn(2),
             'terminationGracePeriodSeconds': dyn(1)
           }),
-          'resources': dyn({{ toJson $resources }}),
+          'resources': dyn({
+            {{- range $kind, $suffix := dict "limits" "Limit" "requests" "Request" }}
+            '{{ $kind }}': {
+              {{- range $resource, $amount := omit (get $resources $kind) "cpu" "memory" }}
+              {{ toJson $resource }}: {{ toJson $amount }},
+              {{- end }}
+              ?'cpu': optional.ofNonZeroValue(string(variables.cpu{{ $suffix }})),
+              ?'memory': optional.ofNonZeroValue(string(variables.memory{{ $suffix }}))
+            },
+            {{- end }}
+          }),
           'securityContext': dyn({
             'allowPrivilegeEscalation': dyn(false),
             'capabilities': dyn({'drop': ['ALL']}),
@@ -111,6 +162,14 @@ spec:
             .map(position, JSONPatch{
               op: 'add', path: '/spec/initContainers/' + string(position) + '/securityContext/runAsUser', value: 65532
             })
+    {{- with .Values.nodeImage.architecture }}
+    # The scheduler ignores an image's architecture.
+    - patchType: JSONPatch
+      jsonPatch:
+        expression: >-
+          (has(object.spec.nodeSelector) ? [] : [JSONPatch{op: 'add', path: '/spec/nodeSelector', value: {}}])
+          + [JSONPatch{op: 'add', path: '/spec/nodeSelector/kubernetes.io~1arch', value: {{ toJson . }}}]
+    {{- end }}
 ---
 apiVersion: admissionregistration.k8s.io/{{ $version }}
 kind: MutatingAdmissionPolicyBinding
@@ -121,30 +180,58 @@ metadata:
 spec:
   policyName: {{ $name }}
 ---
-# A mistyped label would otherwise leave a pod without its relay, and nothing would show it.
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicy
+# Raises a relay's resources to what the namespace's LimitRanges demand of every container.
+apiVersion: admissionregistration.k8s.io/{{ $version }}
+kind: MutatingAdmissionPolicy
 metadata:
-  name: {{ $name }}
+  name: {{ $name }}-limits
   labels:
     {{- include "standby.labels" . | nindent 4 }}
 spec:
-  failurePolicy: Fail
+  failurePolicy: Ignore
+  reinvocationPolicy: IfNeeded
+  paramKind: {apiVersion: v1, kind: LimitRange}
   matchConstraints:
     {{- include "standby.relaySidecarPods" . | nindent 4 }}
-  validations:
-    - expression: {{ $isValid | quote }}
-      messageExpression: >-
-        'the label standby.dev/relay-for must be CLUSTER or CLUSTER.NAMESPACE, or up to four of those ' +
-        'joined by _, was "' + object.metadata.labels['standby.dev/relay-for'] + '"'
+  variables:
+    - name: range
+      expression: "params.spec.limits.filter(item, item.type == 'Container')[?0].orValue({})"
+    - name: positions
+      expression: >-
+        [0, 1, 2, 3, 4, 5, 6, 7].filter(position,
+          object.spec.?initContainers[?position].?name.orValue('').startsWith('standby-relay'))
+  mutations:
+    {{- range $resource := list "cpu" "memory" }}
+    {{- range $kind := list "limits" "requests" }}
+    - patchType: JSONPatch
+      jsonPatch:
+        expression: >-
+          variables.positions.filter(position,
+            object.spec.initContainers[position].?resources.?{{ $kind }}.?{{ $resource }}.optMap(amount,
+              quantity(amount).isLessThan(quantity(variables.range.?min.?{{ $resource }}.orValue('0')))).orValue(false))
+          .map(position, JSONPatch{
+            op: 'add', path: '/spec/initContainers/' + string(position) + '/resources/{{ $kind }}/{{ $resource }}',
+            value: variables.range.min.{{ $resource }}
+          })
+    {{- end }}
+    - patchType: JSONPatch
+      jsonPatch:
+        expression: >-
+          variables.positions.filter(position, variables.range.?maxLimitRequestRatio.?{{ $resource }}.hasValue()
+            && object.spec.initContainers[position].?resources.?limits.?{{ $resource }}.hasValue())
+          .map(position, JSONPatch{
+            op: 'add', path: '/spec/initContainers/' + string(position) + '/resources/requests/{{ $resource }}',
+            value: object.spec.initContainers[position].resources.limits.{{ $resource }}
+          })
+    {{- end }}
 ---
-apiVersion: admissionregistration.k8s.io/v1
-kind: ValidatingAdmissionPolicyBinding
+apiVersion: admissionregistration.k8s.io/{{ $version }}
+kind: MutatingAdmissionPolicyBinding
 metadata:
-  name: {{ $name }}
+  name: {{ $name }}-limits
   labels:
     {{- include "standby.labels" . | nindent 4 }}
 spec:
-  policyName: {{ $name }}
-  validationActions: [Deny]
+  policyName: {{ $name }}-limits
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}
 {{- end }}

@@ -152,7 +152,8 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
         progress.println(&plugin::install(&directory, destination.as_deref()));
     }
     progress.println(&format!(
-        "Standby runs in the namespace {} of the context {}. docs/quickstart.md shows how to create a cluster.",
+        "Standby runs in the namespace {} of the context {}. `kubectl standby selftest` checks that \
+         it fails over there, and docs/quickstart.md shows how to create a cluster.",
         options.namespace, options.context
     ));
     Ok(())

@@ -124,7 +124,10 @@ fn crds_are_installed_and_kept_by_default() {
 #[ignore = "needs Helm"]
 fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster_rights() {
     let kept = |values: &str, arguments: &[&str]| {
-        let manifests = render(values, arguments);
+        let manifests = render(
+            values,
+            &[arguments, &["--set=relaySidecar.enabled=false"]].concat(),
+        );
         let documents = manifests.split("\n---\n");
         let policies =
             documents.filter(|document| document.contains("\nkind: ValidatingAdmissionPolicy"));
@@ -157,6 +160,15 @@ fn sidecars_are_injected_only_where_kubernetes_can_do_it() {
     assert!(!policy("v1alpha1", &[]));
     assert!(!policy("v1", &["--set=relaySidecar.enabled=false"]));
     assert!(!policy("v1", &["--set=admissionPolicies=false"]));
+
+    for (version, injects) in [("1.35.9", false), ("1.36.0-gke.1", true)] {
+        let offline = render("default", &["--kube-version", version]);
+        assert_eq!(
+            offline.contains("/v1\nkind: MutatingAdmissionPolicy\n"),
+            injects
+        );
+        assert!(offline.contains("validationActions: [Warn]"));
+    }
 }
 
 #[test]

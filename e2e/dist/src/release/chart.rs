@@ -12,10 +12,16 @@ use standby_e2e_base::error::{Error, Result, ensure};
 use standby_e2e_base::limits::COMMAND_TIMEOUT;
 use standby_e2e_base::{command, paths};
 
-/// Any version that the chart accepts. No template depends on it.
-const KUBERNETES_VERSION: &str = "--kube-version=1.37.1";
+/// `install.yaml` must apply to the oldest supported Kubernetes.
+const OLDEST_KUBERNETES: &str = "--kube-version=1.30.0";
+/// Selects what a Kubernetes with `MutatingAdmissionPolicy` gets in addition.
+const SIDECAR_POLICIES: [&str; 3] = [
+    "--kube-version=1.36.0",
+    "--show-only=templates/relaysidecar.yaml",
+    "--show-only=templates/relaysidecarchecks.yaml",
+];
 
-/// Writes the packages of both charts and `install.yaml`.
+/// Writes the packages of both charts, `install.yaml` and `relay-sidecar.yaml`.
 pub(super) async fn write(
     options: &Options,
     platforms: &[Binaries],
@@ -61,9 +67,16 @@ pub(super) async fn write(
     let absolute = std::path::absolute(&package).map_err(Error::file("find", &package))?;
     let namespace = format!("--namespace={OPERATOR_NAMESPACE}");
     let chart = absolute.to_string_lossy();
-    let objects = run(&["template", RELEASE, &chart, &namespace, KUBERNETES_VERSION]).await?;
+    let template = ["template", RELEASE, &chart, &namespace];
+    let objects = run(&[&template[..], &[OLDEST_KUBERNETES]].concat()).await?;
     let manifest = write_file(options.out.join("install.yaml"), install_manifest(&objects))?;
-    Ok(vec![package, cluster_package, manifest])
+    let policies = run(&[&template[..], &SIDECAR_POLICIES].concat()).await?;
+    let policies = format!(
+        "# Standby {VERSION}. On Kubernetes 1.36 or later, apply this after install.yaml.\n{}",
+        managed_by_kubectl(&policies)
+    );
+    let policies = write_file(options.out.join("relay-sidecar.yaml"), policies)?;
+    Ok(vec![package, cluster_package, manifest, policies])
 }
 
 /// Sets the release's defaults in `values.yaml`. It edits lines in order to keep the comments.
@@ -119,12 +132,16 @@ pub(super) fn release_metadata(
     Ok(serde_yaml::to_string(&chart)?)
 }
 
-fn install_manifest(objects: &str) -> String {
+fn managed_by_kubectl(objects: &str) -> String {
     let managed_by = "app.kubernetes.io/managed-by: ";
-    let objects = objects.replace(
+    objects.replace(
         &format!("{managed_by}Helm"),
         &format!("{managed_by}kubectl"),
-    );
+    )
+}
+
+fn install_manifest(objects: &str) -> String {
+    let objects = managed_by_kubectl(objects);
     format!(
         "# Standby {VERSION}. Install or upgrade it with `kubectl apply -f install.yaml`.\n\
          # `kubectl delete -f install.yaml` also deletes the CRDs, and so every cluster's data.\n\
