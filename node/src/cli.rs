@@ -34,6 +34,9 @@ enum Command {
     /// The relay resets connections to a primary that is lost or replaced, and holds new ones until
     /// a primary answers. It passes TLS through, and needs no credentials.
     Relay(Box<relay::Flags>),
+    /// The part of `kubectl standby selftest` that runs in pods.
+    #[command(subcommand, hide = true)]
+    Selftest(crate::selftest::Command),
 }
 
 impl Command {
@@ -69,6 +72,7 @@ pub fn run(limit_allocator: LimitAllocator) -> ExitCode {
         Command::Backup(command) => command.run(),
         Command::Repair(options) => options.run(),
         Command::Relay(flags) => flags.run(),
+        Command::Selftest(command) => command.run(),
     }
 }
 

@@ -21,6 +21,7 @@ mod repair;
 pub mod replication;
 pub mod run;
 mod scrub;
+mod selftest;
 mod state;
 #[cfg(test)]
 mod tests;

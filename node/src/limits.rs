@@ -324,3 +324,10 @@ pub const SCRUB_REQUEST_BYTES_MAX: usize = 256;
 pub const BLOB_MEASURE_MIN_MS: u64 = 10_000;
 /// After a measurement of the blobs, its thread rests this many times as long as it took.
 pub const BLOB_MEASURE_REST_FACTOR: u32 = 200;
+
+/// How long a client of the self-test waits for a connection or a write, unless it relies on a relay.
+pub const SELFTEST_CALL_MS: u64 = 3_000;
+/// The pause between the self-test's writes. With the agent's lifetime, it bounds their number.
+pub const SELFTEST_WRITE_PAUSE_MS: u64 = 10;
+/// The number of synced writes with which the self-test measures a volume.
+pub const SELFTEST_DISK_WRITES: usize = 15;

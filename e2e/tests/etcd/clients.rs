@@ -61,7 +61,6 @@ impl Example {
 
         let code = client_example(heading, &certificates.for_node("application")?)?
             .replace("db-relay", "localhost")
-            .replace("db-rw", "localhost")
             .replace(":2379", &format!(":{port}"))
             .replace("port=2379", &format!("port={port}"));
         let file = directory.path().join(file);

@@ -31,7 +31,7 @@ macro_rules! scenarios {
 scenarios! {
     // Tests of the harness itself, which run before the operator is installed.
     harness::workload_checker: Core.without_operator().etcd_only(),
-    harness::history_checker: AllFailures.without_operator().etcd_only(),
+    harness::history_checker: Core.without_operator().etcd_only(),
     harness::local_kubernetes: Core.without_operator().etcd_only(),
 
     interruptions::interruptions_sample: Core.without_operator().etcd_only(),
@@ -42,12 +42,13 @@ scenarios! {
     lifecycle::install: Core,
     lifecycle::bad_resources: Core.etcd_only(),
     tenants::neighbors: Core.etcd_only(),
+    lifecycle::selftest: Core.zeo_in(Tier::AllFailures).also_on_member_ports(),
     failover::unsafe_view: Core,
     clients::writes_from_everywhere: AllFailures.etcd_only(),
     failover::primary_killed: Core,
     failover::standby_killed: AllFailures,
     failover::unacknowledged_tail: Core,
-    failover::operator_down: AllFailures,
+    failover::operator_down: Core,
     failover::api_server_down: Core,
     failover::switchover: Core,
     failover::pod_deleted: AllFailures,
@@ -64,7 +65,7 @@ scenarios! {
     clients::relay_evicted: Core.zeo_in(Tier::AllFailures).also_on_member_ports(),
     clients::relay_standby_host_gone: Core.etcd_only(),
     failover::leader_and_primary_gone: Core,
-    lifecycle::delete: AllFailures,
+    lifecycle::delete: Core,
     zeo::zeo_failover: Core,
     // The released operator would not understand the previous test's clusters.
     lifecycle::upgrade_with_conversion: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
@@ -163,6 +164,8 @@ scenarios! {
     failover::pod_ip_reuse: AllFailures,
     failover::switchover_without_api: AllFailures,
     lifecycle::plugin: AllFailures,
+    lifecycle::selftest_faults: AllFailures.etcd_only(),
+    lifecycle::selftest_interrupted: AllFailures.etcd_only(),
     lifecycle::plugin_name_service: Full,
     lifecycle::monitoring: AllFailures.etcd_only(),
     lifecycle::production: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
@@ -183,6 +186,7 @@ scenarios! {
     clients::relay_unserved_hosts: AllFailures.etcd_only().after_previous_cleanup().also_on_member_ports(),
     clients::relay_connections: AllFailures.etcd_only().also_on_member_ports(),
     clients::relay_sidecar_setup: AllFailures.etcd_only(),
+    clients::relay_sidecar_admission: AllFailures.etcd_only(),
     clients::relay_planned_changes: AllFailures.etcd_only().also_on_member_ports(),
     clients::member_history: AllFailures.etcd_only().timeout(clients::member_history::TIMEOUT),
     clients::member_lagging: AllFailures.etcd_only().timeout(clients::member_lagging::TIMEOUT),
@@ -236,6 +240,7 @@ scenarios! {
     migration::patroni_same_names: Full.etcd_only().timeout(support::patroni::TIMEOUT),
     clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
+    lifecycle::upgrade_with_relay: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_from_release: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),

@@ -9,6 +9,7 @@ pub mod client;
 pub mod endpoint;
 mod groups;
 pub mod limits;
+pub mod selftest;
 pub mod text;
 pub mod top;
 pub mod usage;

@@ -7,6 +7,7 @@ mod bootstrap;
 mod connection;
 mod follower;
 mod frozen;
+mod keys;
 mod kine;
 mod limits;
 mod mirror;
@@ -21,6 +22,7 @@ mod volume;
 mod warning;
 
 pub use bootstrap::{Bootstrap, Copied};
+pub use keys::KeyClient;
 pub use options::SourceOptions;
 pub use status::Mirror;
 pub use target::Dial;

@@ -69,6 +69,13 @@ impl fmt::Display for Endpoint {
 }
 
 impl SourceOptions {
+    pub(crate) fn single(url: String, credentials_dir: Option<PathBuf>) -> Self {
+        Self {
+            etcd_endpoints: vec![url],
+            etcd_credentials_dir: credentials_dir,
+        }
+    }
+
     /// Whether a source is named.
     #[must_use]
     pub fn is_given(&self) -> bool {

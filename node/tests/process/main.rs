@@ -43,6 +43,7 @@ mod repair;
 mod resources;
 mod rewind;
 mod scrub;
+mod selftest;
 mod snapshot;
 mod support;
 mod switchover;

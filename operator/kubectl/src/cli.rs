@@ -3,6 +3,7 @@
 mod backup;
 mod diagnosis;
 mod rewind;
+mod selftest;
 mod site;
 
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptio
 pub use self::backup::{Backup, Backups, Restore};
 pub use self::diagnosis::{Diagnosis, Top, Usage};
 pub use self::rewind::Rewind;
+pub use self::selftest::Selftest;
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;
 
@@ -22,7 +24,7 @@ use crate::limits;
 pub const EXIT_CODES: &str = "\
 Exit codes:
   0  success, or nothing to do
-  1  API server, network or file error, a failed check or pack, or an incomplete top
+  1  API server, network or file error, a failed check, pack or selftest, or an incomplete top
   2  invalid usage
   3  cluster or node not found, or ambiguous
   4  refused by the plugin or the operator, or the request became void
@@ -98,6 +100,8 @@ pub enum Verb {
     Connect(Connect),
     /// Print a patch that adds the relay as a sidecar to a Deployment or another workload.
     Sidecar(Sidecar),
+    /// Check on a scratch cluster that clients connect and fail over on this Kubernetes.
+    Selftest(Selftest),
     /// Move the primary role to another node without data loss.
     Switchover(Switchover),
     /// Promote a node after the primary has failed, as Manual mode requires. A node that may be
@@ -208,6 +212,15 @@ pub struct Sidecar {
     /// The DNS domain of the Kubernetes cluster.
     #[arg(long, default_value = "cluster.local", value_name = "DOMAIN")]
     pub cluster_domain: String,
+    /// Add the nodes' pull secrets. The pod then no longer inherits those of its service account.
+    #[arg(long)]
+    pub pull_secrets: bool,
+    /// The sidecar's CPU request and limit, such as 250m.
+    #[arg(long, value_name = "QUANTITY")]
+    pub cpu: Option<String>,
+    /// The sidecar's memory request and limit, such as 128Mi.
+    #[arg(long, value_name = "QUANTITY")]
+    pub memory: Option<String>,
 }
 
 /// Flags shared by the verbs that modify a cluster.

@@ -67,9 +67,34 @@ pub const fn ms(milliseconds: u64) -> Duration {
     Duration::from_millis(milliseconds)
 }
 
-/// The sidecars of one pod. Each takes a loopback address, and Istio uses 127.0.0.6.
+/// The sidecars of one pod. The chart's policy has the same limit.
 pub const SIDECARS_MAX: usize = 4;
 /// The probe port of a pod's first sidecar. Further ones count up from it.
 pub const SIDECAR_PROBE_PORT: u16 = 23_820;
 /// The connections of a sidecar: the most that any node takes.
 pub const SIDECAR_CONNECTIONS_MAX: u32 = 20_000;
+/// The time from a sidecar's start to its first liveness probe.
+pub const SIDECAR_PROBE_DELAY_SECONDS: u32 = 5;
+/// The same with Istio, which redirects probes to a proxy that may start after all init containers.
+pub const SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS: u32 = 600;
+
+/// Maximum of `selftest --hosts`. Each client takes a kubectl process.
+pub const SELFTEST_HOSTS_MAX: usize = 20;
+/// How long the self-test waits for the operator's first status.
+pub const SELFTEST_OPERATOR_MS: u64 = 20_000;
+/// How long it waits for a failover, a restart, a relay or a deletion.
+pub const SELFTEST_STEP_MS: u64 = 60_000;
+/// How long it waits for a host to apply a change of a Service. GKE takes up to 10 s.
+pub const SELFTEST_SERVICE_MS: u64 = 12_000;
+/// The connections that must all take the expected route, so that a random route does not pass.
+pub const SELFTEST_CONNECTIONS: u64 = 8;
+/// The writes that each client must complete for a measurement.
+pub const SELFTEST_WRITES: usize = 20;
+/// The pause of writes from which a failover gets a warning.
+pub const SELFTEST_PAUSE_WARNING_MS: u64 = 5_000;
+/// The median duration of a synced write from which a volume gets a warning.
+pub const SELFTEST_DISK_WARNING_MS: u64 = 10;
+/// The one from which it fails.
+pub const SELFTEST_DISK_FAILURE_MS: u64 = 50;
+/// Maximum size of an agent's output, of which each answer takes a short line.
+pub const SELFTEST_OUTPUT_BYTES: u64 = 1 << 20;

@@ -14,8 +14,67 @@ use crate::cli::{Format, Sidecar};
 use crate::client::{ApiCall, ApiClient, with_timeout};
 use crate::cluster::full_name;
 use crate::error::{Error, Result};
-use crate::limits::{API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_PORT};
-use crate::output::Output;
+use crate::limits::{
+    API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS,
+    SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS, SIDECAR_PROBE_PORT,
+};
+use crate::output::{Output, ProgressLine};
+use crate::resources::{Constraints, SMALL};
+
+/// The user of the node image.
+const IMAGE_USER: u32 = 65_532;
+
+/// The settings that depend on the Kubernetes cluster. Unlike the policy, a patch cannot look at the pod.
+struct Platform {
+    resources: Value,
+    security_context: Value,
+    probe_delay_seconds: u32,
+}
+
+impl Platform {
+    async fn read(client: &ApiClient, args: &Sidecar) -> Self {
+        let mut resources = Constraints::read(client, &client.namespace)
+            .await
+            .fit(SMALL);
+        for (resource, amount) in [("cpu", &args.cpu), ("memory", &args.memory)] {
+            if amount.is_some() {
+                resources["requests"][resource] = json!(amount);
+                resources["limits"][resource] = json!(amount);
+            }
+        }
+        // The pod may run as root. OpenShift assigns the user itself, and refuses a fixed one.
+        let mut security_context = restricted();
+        if client
+            .discovery("/apis/security.openshift.io")
+            .await
+            .is_some()
+        {
+            security_context["runAsNonRoot"] = Value::Null;
+        } else {
+            security_context["runAsUser"] = IMAGE_USER.into();
+        }
+        let probe_delay_seconds = match client.discovery("/apis/networking.istio.io").await {
+            Some(_) => SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS,
+            None => SIDECAR_PROBE_DELAY_SECONDS,
+        };
+        Self {
+            resources,
+            security_context,
+            probe_delay_seconds,
+        }
+    }
+}
+
+/// The security context of a container that meets the Pod Security Standard `restricted`.
+pub(crate) fn restricted() -> Value {
+    json!({
+        "allowPrivilegeEscalation": false,
+        "capabilities": {"drop": ["ALL"]},
+        "readOnlyRootFilesystem": true,
+        "runAsNonRoot": true,
+        "seccompProfile": {"type": "RuntimeDefault"},
+    })
+}
 
 /// Prints a strategic merge patch for the pod template of a workload.
 pub(crate) async fn print<W: Write>(
@@ -27,6 +86,7 @@ pub(crate) async fn print<W: Write>(
     if names.is_empty() {
         names.push(None);
     }
+    let platform = Platform::read(client, args).await;
     let mut containers = Vec::new();
     let mut aliases = Vec::new();
     let mut pull_secrets = Vec::new();
@@ -34,13 +94,23 @@ pub(crate) async fn print<W: Write>(
         let cluster = client.find(name).await?;
         let (node, secrets) = node_container(client, &cluster).await?;
         let id = required_id(client, &cluster).await?;
-        containers.push(container(&cluster, &node, id.as_deref(), position));
+        containers.push(container(
+            &cluster,
+            &node,
+            id.as_deref(),
+            position,
+            &platform,
+        ));
         pull_secrets.extend(secrets);
         aliases.push(host_alias(&cluster, &args.cluster_domain, position));
     }
     let mut pod = json!({"initContainers": containers, "hostAliases": aliases});
     if !pull_secrets.is_empty() {
-        pod["imagePullSecrets"] = json!(pull_secrets);
+        if args.pull_secrets {
+            pod["imagePullSecrets"] = json!(pull_secrets);
+        } else {
+            ProgressLine::new(true).show("note: the nodes use a pull secret; if the pod has none for their image, add --pull-secrets");
+        }
     }
     let patch = json!({"spec": {"template": {"spec": pod}}});
     match output.format() {
@@ -86,11 +156,18 @@ async fn required_id(client: &ApiClient, cluster: &StandbyCluster) -> Result<Opt
     Ok(Some(view.spec.cluster_id))
 }
 
+/// An uncommon address, because the patch replaces the names that the pod already has for it.
 fn loopback(position: u16) -> String {
-    format!("127.0.0.{}", position + 1)
+    format!("127.23.79.{}", position + 1)
 }
 
-fn container(cluster: &StandbyCluster, node: &Container, id: Option<&str>, position: u16) -> Value {
+fn container(
+    cluster: &StandbyCluster,
+    node: &Container,
+    id: Option<&str>,
+    position: u16,
+    platform: &Platform,
+) -> Value {
     let profile = cluster.spec.interface.profile();
     let client_port = profile.read_write_port;
     let probe_port = SIDECAR_PROBE_PORT + position;
@@ -127,22 +204,18 @@ fn container(cluster: &StandbyCluster, node: &Container, id: Option<&str>, posit
         "image": node.image,
         "restartPolicy": "Always",
         "args": args,
-        "startupProbe": {"httpGet": probe, "periodSeconds": 1, "failureThreshold": 60},
+        // This removes the probe of an earlier patch, which Istio can keep from ever succeeding.
+        "startupProbe": null,
         "livenessProbe": {
             "httpGet": probe,
+            "initialDelaySeconds": platform.probe_delay_seconds,
             "periodSeconds": 1,
             "timeoutSeconds": 2,
             "failureThreshold": 2,
             "terminationGracePeriodSeconds": 1,
         },
-        "resources": {"requests": {"cpu": "10m", "memory": "8Mi"}},
-        "securityContext": {
-            "allowPrivilegeEscalation": false,
-            "capabilities": {"drop": ["ALL"]},
-            "readOnlyRootFilesystem": true,
-            "runAsNonRoot": true,
-            "seccompProfile": {"type": "RuntimeDefault"},
-        },
+        "resources": platform.resources,
+        "securityContext": platform.security_context,
     })
 }
 

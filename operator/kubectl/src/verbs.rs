@@ -19,7 +19,9 @@ use crate::output::{Output, ProgressLine};
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
-use crate::{connect, cutover, diagnosis, restore, rewind, sidecar, site_manifest, transfer};
+use crate::{
+    connect, cutover, diagnosis, restore, rewind, selftest, sidecar, site_manifest, transfer,
+};
 
 /// Exit code for a request that the operator refused or that became void.
 const REFUSED: u8 = 4;
@@ -62,6 +64,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         }
         Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
         Verb::Sidecar(args) => sidecar::print(client, &args, output).await.map(|()| 0),
+        Verb::Selftest(args) => Box::pin(selftest::run(client, &args, output)).await,
         Verb::Report(args) => write_report(client, &args, output).await,
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
@@ -199,6 +202,7 @@ async fn parse_request(
         | Verb::Cutover(_)
         | Verb::Connect(_)
         | Verb::Sidecar(_)
+        | Verb::Selftest(_)
         | Verb::Plan(_)
         | Verb::Why(_)
         | Verb::Usage(_)

@@ -24,6 +24,7 @@ pub mod relay_killed;
 pub mod relay_partitioned;
 pub mod relay_planned_changes;
 pub mod relay_sidecar;
+pub mod relay_sidecar_admission;
 pub mod relay_sidecar_setup;
 pub mod relay_standby_host_gone;
 pub mod relay_stopped;

@@ -46,10 +46,17 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     pod["metadata"]["labels"][LABEL_RELAY_FOR] = format!("zodb_db.{namespace}").into();
     pod["spec"]["securityContext"] = json!({"runAsUser": 0});
     api.apply_text(&pod.to_string()).await?;
-    write_from(&db, LABEL_RELAY_FOR).await?;
+    let injected =
+        "127.0.0.1:8100 127.0.0.1:8101 127.0.0.2:2379 127.0.0.2:2385 127.0.0.2:2386 127.0.0.2:2387";
+    write_from(&db, LABEL_RELAY_FOR, injected).await?;
 
     api.apply_text(&deployment(namespace, &pod["spec"]).to_string())
         .await?;
+    api.shell(
+        namespace,
+        "kubectl create quota limits --hard=limits.memory=8Gi",
+    )
+    .await?;
     let plugin = Plugin::of(db.cluster)?;
     let patch = plugin
         .text(&["sidecar", "zodb", "db", "-n", namespace])
@@ -65,10 +72,25 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     api.kubectl(&patch).await?;
     api.shell(namespace, "kubectl scale deployment/app --replicas=1")
         .await?;
-    write_from(&db, "app=patched").await
+    write_from(
+        &db,
+        "app=patched",
+        "127.23.79.1:8100 127.23.79.1:8101 127.23.79.2:2379",
+    )
+    .await?;
+    api.shell(
+        namespace,
+        "kubectl get pods -l app=patched -o yaml | grep -q own-alias",
+    )
+    .await
+    .map(drop)
 }
 
+/// Its pod runs as root, has a limit, and has a name of its own for 127.0.0.1.
 fn deployment(namespace: &str, pod: &Value) -> Value {
+    let mut pod = pod.clone();
+    pod["containers"][0]["resources"] = json!({"limits": {"memory": "64Mi"}});
+    pod["hostAliases"] = json!([{"ip": "127.0.0.1", "hostnames": ["own-alias"]}]);
     let labels = json!({"app": "patched"});
     json!({
         "apiVersion": "apps/v1",
@@ -77,14 +99,14 @@ fn deployment(namespace: &str, pod: &Value) -> Value {
         "spec": {
             "replicas": 0,
             "selector": {"matchLabels": labels},
-            "template": {"metadata": {"labels": labels}, "spec": {"containers": pod["containers"]}},
+            "template": {"metadata": {"labels": labels}, "spec": pod},
         },
     })
 }
 
 /// Writes to `db` from a pod whose first sidecar serves ZEO, and whose second serves `db`. Each must
 /// listen only on its own interface's ports.
-async fn write_from(db: &Database<'_>, labels: &str) -> Result<()> {
+async fn write_from(db: &Database<'_>, labels: &str, expected: &str) -> Result<()> {
     let pod = ready_pod(db, &ListParams::default().labels(labels)).await?;
     let client = RelayClient::in_pod(db, &pod).await?;
     let process = faults::container_processes(db.cluster, &pod, "app")?[0];
@@ -95,8 +117,7 @@ async fn write_from(db: &Database<'_>, labels: &str) -> Result<()> {
         .filter_map(|line| line.split_whitespace().nth(3));
     let mut addresses: Vec<&str> = addresses.collect();
     addresses.sort_unstable();
-    let expected = ["127.0.0.1:8100", "127.0.0.1:8101", "127.0.0.2:2379"];
-    ensure(addresses == expected, || {
+    ensure(addresses.join(" ") == expected, || {
         format!("the sidecars listen on {addresses:?}")
     })?;
     client.finish(db).await

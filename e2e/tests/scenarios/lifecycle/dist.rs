@@ -35,6 +35,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut archives = release::run(&options, &Progress::new()).await?;
     shell(env, out, "sha256sum --check SHA256SUMS").await?;
     shell(env, out, "sh salvage.sh --help").await?;
+    let only_in_second_file = "grep -qx 'kind: MutatingAdmissionPolicy' relay-sidecar.yaml\n\
+                               ! grep -x 'kind: MutatingAdmissionPolicy' install.yaml";
+    shell(env, out, only_in_second_file).await?;
     check_sboms(out).await?;
     archives.retain(|file| file.extension().is_some_and(|extension| extension == "tar"));
     env.cluster.load(&archives).await?;

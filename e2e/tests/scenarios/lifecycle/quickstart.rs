@@ -5,7 +5,6 @@ use std::process::Stdio;
 
 use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process_group};
-use standby_api::reasons::Fault;
 use standby_e2e::cargo;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
@@ -15,7 +14,6 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use crate::runner::TestEnv;
 use crate::support::backups::existing;
-use crate::support::busybox;
 use crate::support::registry::with_registry;
 
 const PAGE: &str = include_str!("../../../../docs/quickstart.md");
@@ -35,7 +33,6 @@ cargo() {
 const END: &str = "-- end of block --";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    busybox::load(&env.cluster, "1.37").await?;
     with_registry(env, async |registry| {
         let api = &env.cluster.api;
         let outcome = follow_page(env, registry).await;
@@ -76,14 +73,9 @@ async fn follow_page(env: &TestEnv, registry: &str) -> Result<()> {
 async fn check_prose(db: &Database<'_>, heading: &str, output: &str) -> Result<()> {
     let holds = match heading {
         "Install" | "Create a cluster" | "Write" | "Restore" => true,
-        "Fail over" => {
-            let failover = db.wait_for_failover_after(0).await?;
-            let is_failover = failover.fault != Fault::Switchover.as_str();
-            ensure(is_failover && failover.from != failover.to, || {
-                format!("not a failover: {failover:?}")
-            })?;
-            output.contains(&failover.fault) && output.ends_with(BOTH_KEYS)
-        }
+        "Fail over" => ["kill", "freeze", "data"]
+            .iter()
+            .all(|check| output.contains(&format!("passed   {check}"))),
         "Rewind" => output.ends_with(BOTH_KEYS),
         "Back up" => Regex::new(r"RESTORABLE-FROM.*\n\d")?.is_match(output),
         "Clean up" => {

@@ -95,7 +95,7 @@ async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>, old: &s
 }
 
 /// Waits until every node runs the image with this tag and the cluster is ready.
-async fn wait_until_all_run(db: &Database<'_>, tag: &str) -> Result<()> {
+pub async fn wait_until_all_run(db: &Database<'_>, tag: &str) -> Result<()> {
     let nodes = db.status().await?.nodes;
     ensure(nodes.len() == 3, || {
         format!("expected three nodes: {nodes:?}")

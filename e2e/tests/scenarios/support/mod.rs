@@ -14,6 +14,7 @@ pub mod planned_changes;
 pub mod registry;
 pub mod relay_client;
 pub mod relays;
+pub mod selftest;
 pub mod sites;
 pub mod slow_nodes;
 pub mod tenants;

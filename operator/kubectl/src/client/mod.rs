@@ -21,6 +21,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::{Client, ResourceExt};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use standby_api::backup::COMPONENT_BACKUP;
@@ -372,6 +373,29 @@ impl ApiClient {
         with_timeout(limits::API_CALL_MS, api_call, call).await
     }
 
+    /// Lists the objects of a namespace that match a label selector. `group` is the path of their API.
+    pub(crate) async fn objects(
+        &self,
+        group: &str,
+        resource: &'static str,
+        namespace: &str,
+        labels: &str,
+    ) -> Result<Vec<Value>> {
+        let labels = utf8_percent_encode(labels, NON_ALPHANUMERIC);
+        let path = format!("{group}/namespaces/{namespace}/{resource}?labelSelector={labels}");
+        let list: Value = self
+            .raw(ApiCall::new("list", resource, Some(namespace)), &path)
+            .await?;
+        Ok(items(&list["items"]).to_vec())
+    }
+
+    /// The discovery document at `path`, which every user may read. `None` if the API is not served.
+    pub(crate) async fn discovery(&self, path: &str) -> Option<Value> {
+        self.raw(ApiCall::new("get", "API groups", None), path)
+            .await
+            .ok()
+    }
+
     /// Gets a text response, such as a log, by URL path.
     pub(crate) async fn text(&self, api_call: ApiCall, path: &str) -> Result<String> {
         let call = async {
@@ -380,6 +404,11 @@ impl ApiClient {
         };
         with_timeout(limits::LOG_CALL_MS, api_call, call).await
     }
+}
+
+/// The elements of a JSON array, or none.
+pub(crate) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn request(path: &str) -> kube::Result<http::Request<Vec<u8>>> {

@@ -153,6 +153,10 @@ impl State {
             ),
             Method::POST => self.create(call),
             Method::PATCH => self.patch(call),
+            Method::DELETE => match self.objects.remove(path) {
+                Some(object) => json_of(200, &object),
+                None => failure(404, "NotFound", "not found"),
+            },
             _ if call.query.contains("watch=true") => self.watch(),
             _ => self.get(path),
         }
@@ -173,7 +177,8 @@ impl State {
         let list = !["standbyclusters", "standbyviews", "secrets"]
             .iter()
             .any(|kind| path.contains(&format!("/{kind}/")));
-        if list {
+        let is_api_group = path.matches('/').count() == 2;
+        if list && !is_api_group {
             let items: Vec<&Value> = self
                 .objects
                 .iter()
