@@ -65,3 +65,24 @@ jobs:
       - name: Return the caches to the runner
         if: always()
         run: sudo chown -R "$USER" target ~/.cargo ~/.cache
+
+  # The default tier has no time to compile a second version.
+  upgrade:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+          fetch-depth: 0
+      - uses: ./.github/actions/setup
+        with:
+          cache: upgrade
+          programs: "true"
+      - run: sudo --preserve-env env "PATH=$PATH" cargo xtask up --number 9
+      - run: >-
+          sudo --preserve-env env "PATH=$PATH"
+          cargo system-test -p standby-e2e --test scenarios -- --keep upgrade_with_backups,upgrade_with_relay
+      - name: Return the caches to the runner
+        if: always()
+        run: sudo chown -R "$USER" target ~/.cargo ~/.cache

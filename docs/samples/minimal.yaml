@@ -6,5 +6,6 @@ metadata:
 spec:
   interface: Etcd
   instances: 3
+  relay: {fallback: Direct}
   storage:
     size: 1Gi
