@@ -9,6 +9,11 @@ export KUBECONFIG="$host/../kubeconfig" PATH="$built/bin:$host/../bin:$PATH"
 until kubectl apply --server-side --recursive -f "$built/source/pkg/k8s/apis/cilium.io/client/crds/"; do sleep 1; done
 until kubectl patch node "$(hostname)" -p "{\"spec\": {\"podCIDR\": \"$pods\"}}"; do sleep 1; done
 ln -sf "$loopback" "$built/bin/"
+# The agent would rename this file into place, which containerd 1.6 does not notice.
+(
+  until [ -S /run/cilium/cilium.sock ]; do sleep 0.2; done
+  echo '{"cniVersion": "1.0.0", "name": "cilium", "plugins": [{"type": "cilium-cni"}]}' > "$host/cni/05-cilium.conflist"
+) &
 
 mkdir -p /run/cilium/{cgroupv2,lib}
 ln -s "$built/source/bpf" /run/cilium/lib/bpf
@@ -18,7 +23,6 @@ exec unshare --mount --propagation slave --cgroup sh -ec '
   mount -t bpf bpf /sys/fs/bpf
   exec daemon "$@"' agent \
   --k8s-kubeconfig-path="$KUBECONFIG" --lib-dir=/run/cilium/lib --cgroup-root=/run/cilium/cgroupv2 \
-  --write-cni-conf-when-ready="$host/cni/05-cilium.conflist" \
   --kube-proxy-replacement=true --devices=eth0 --ipam=kubernetes --identity-allocation-mode=crd \
   --routing-mode=native --enable-ipv4-masquerade=false --enable-ipv6=false \
   --enable-l7-proxy=false --enable-health-checking=false --enable-endpoint-health-checking=false

@@ -149,7 +149,7 @@ async fn serve<I: Interface>(
         member_ports: ports.members,
         registry,
         standalone: config.standalone,
-        departures,
+        departures: departures.clone(),
         bypasses,
         service_delay,
         shutdown: shutdown.clone(),
@@ -176,7 +176,7 @@ async fn serve<I: Interface>(
         Some(error) = unserved.recv() => Err(error),
     };
     if result.is_ok() {
-        engine.prepare_for_exit(config).await;
+        tokio::join!(engine.prepare_for_exit(config), departures.exit());
     }
     engine.shut_down(&tasks, &shutdown).await;
     result

@@ -190,6 +190,7 @@ scenarios! {
     clients::relay_planned_changes: AllFailures.etcd_only().also_on_member_ports(),
     clients::member_history: AllFailures.etcd_only().timeout(clients::member_history::TIMEOUT),
     clients::member_lagging: AllFailures.etcd_only().timeout(clients::member_lagging::TIMEOUT),
+    clients::member_resyncing: AllFailures.etcd_only(),
     clients::slow_service_updates: AllFailures.etcd_only().timeout(clients::slow_service_updates::TIMEOUT),
     lifecycle::quotas_and_one_host: AllFailures.etcd_only(),
     storage::memory_limit: AllFailures.etcd_only().timeout(storage::memory_limit::TIMEOUT),

@@ -72,9 +72,9 @@ pub const PROMPT_WITHIN: Duration = Duration::from_millis(500);
 pub const MEDIANS_SETTLE: Duration = Duration::from_secs(3);
 /// How long a node that was stalled or slow gets no port. Without clients it may only seem fast.
 pub const MEMBER_EXCLUDED_FOR: Duration = Duration::from_secs(30);
-/// The period over which a returning node gets the held connections. It is half of the time that
+/// The period over which a returning node gets the held connections. It is less than the 20 s that
 /// gRPC allows for connecting.
-pub const PACING_PERIOD: Duration = Duration::from_secs(10);
+pub const PACING_PERIOD: Duration = Duration::from_secs(15);
 /// How much earlier another port must have been bound for its clients to count as served.
 pub const PACING_LEAD: Duration = Duration::from_secs(1);
 /// The least time for which a member port holds a connection. It exceeds gRPC's longest attempt,

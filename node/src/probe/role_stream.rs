@@ -139,7 +139,9 @@ impl RoleStreams {
             synchronous,
             read_port: (self.sources.read_port).filter(|_| is_readable && !synchronous),
             follows: info.role == Role::Follower && info.primary_alive,
-            member: (self.sources.member_port)().map(|port| self.sources.read_delay.report(port)),
+            member: (self.sources.member_port)()
+                .filter(|_| !self.departures.is_exiting())
+                .map(|port| self.sources.read_delay.report(port)),
             reply,
         }
     }

@@ -17,6 +17,7 @@ pub mod kamaji;
 pub mod kamaji_connections;
 pub mod member_history;
 pub mod member_lagging;
+pub mod member_resyncing;
 pub mod patroni_failover;
 pub mod relay_connections;
 pub mod relay_evicted;

@@ -62,7 +62,8 @@ impl HaPort {
             close_signals: self.close_signals.clone(),
         });
         let connections = client_port.sibling(self.close_signals.clone());
-        let member_connections = client_port.sibling(self.close_signals);
+        let mut member_connections = client_port.sibling(self.close_signals);
+        member_connections.serves_member_ports = true;
         let mut serving = Vec::new();
         for port in &self.member_ports {
             let endpoint = listen("--member-listen", port)?;

@@ -63,6 +63,8 @@ pub struct ClientServer {
     /// Asks the clients that named none of these members to reconnect.
     pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
     pub(super) departures: Departures,
+    /// Whether its clients are connected to other nodes too, and so can leave before this node exits.
+    pub(super) serves_member_ports: bool,
     pub(super) bypasses: Bypasses,
     pub(super) top: Top,
 }
@@ -84,6 +86,7 @@ impl ClientServer {
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             departures: Departures::default(),
+            serves_member_ports: false,
             bypasses: Bypasses::default(),
             top: Top::default(),
             rebalance: watch::Sender::default(),
@@ -285,6 +288,7 @@ impl<S: Handler> Connection<S> {
                     Departure::Immediate => Close::Gracefully,
                     Departure::Gradual { .. } => Close::WithStreams,
                 },
+                () = self.server.departures.of_node(), if self.server.serves_member_ports => Close::WithStreams,
                 () = relay_returns => Close::WithStreams,
                 () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
                 () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,

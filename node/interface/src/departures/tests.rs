@@ -27,3 +27,17 @@ async fn a_gradual_departure_spreads_any_number_of_connections_over_its_period()
     departures.announce(relay, Departure::Gradual { period_ms: 30 });
     assert_eq!(futures::future::join_all(times).await, [0, 10, 20, 0, 10]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_exit_waits_only_as_long_as_its_connections_need() {
+    for (connections, expected_ms) in [(0, 0), (3, 530), (5_000, 20_500)] {
+        let departures = Departures::default();
+        let began = tokio::time::Instant::now();
+        let mut leaving: Vec<_> = (0..connections)
+            .map(|_| Box::pin(departures.of_node()))
+            .collect();
+        assert!(leaving.iter_mut().all(|one| one.now_or_never().is_none()));
+        tokio::join!(futures::future::join_all(leaving), departures.exit());
+        assert_eq!(began.elapsed().as_millis(), expected_ms);
+    }
+}

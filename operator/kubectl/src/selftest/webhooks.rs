@@ -10,6 +10,7 @@ use standby_api::names;
 use super::report::{Finding, Step};
 use super::scratch::{Scratch, text};
 use crate::client::{ApiCall, items};
+use crate::error::Error;
 
 type Labels = BTreeMap<String, String>;
 
@@ -61,7 +62,10 @@ pub(super) async fn check(scratch: &Scratch<'_>) -> Step {
             .client
             .raw(ApiCall::new("list", resource, None), &path)
             .await;
-        let listed: Value = listed.map_err(|error| Finding::skipped(error.to_string()))?;
+        let listed: Value = listed.map_err(|error| match error {
+            Error::Forbidden { .. } => Finding::skipped(format!("not allowed to list {resource}")),
+            other => Finding::skipped(other.to_string()),
+        })?;
         let webhooks = items(&listed["items"])
             .iter()
             .flat_map(|configuration| items(&configuration["webhooks"]));
