@@ -8,6 +8,7 @@ export KUBECONFIG="$host/../kubeconfig" PATH="$built/bin:$host/../bin:$PATH"
 # Cilium's operator and the controller manager would do this. All hosts try at once, so an attempt can fail.
 until kubectl apply --server-side --recursive -f "$built/source/pkg/k8s/apis/cilium.io/client/crds/"; do sleep 1; done
 until kubectl patch node "$(hostname)" -p "{\"spec\": {\"podCIDR\": \"$pods\"}}"; do sleep 1; done
+until kubectl apply --server-side -f "$(dirname "$0")/metrics.yaml"; do sleep 1; done
 ln -sf "$loopback" "$built/bin/"
 # The agent would rename this file into place, which containerd 1.6 does not notice.
 (

@@ -38,12 +38,14 @@ metadata:
 spec:
   failurePolicy: Ignore
   matchConstraints:
+    {{- if include "standby.relaySidecarApiVersion" . }}
+    {{- include "standby.relaySidecarPods" . | nindent 4 }}
+    {{- else }}
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
-      {{- if not (include "standby.relaySidecarApiVersion" .) }}
       - {apiGroups: [apps], apiVersions: [v1], resources: [daemonsets, deployments, statefulsets], operations: [CREATE, UPDATE]}
       - {apiGroups: [batch], apiVersions: [v1], resources: [jobs], operations: [CREATE]}
-      {{- end }}
+    {{- end }}
   variables:
     - name: pod
       expression: "dyn(object).spec.?template.orValue(dyn(object))"

@@ -29,6 +29,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     .await?;
     let outcome = async {
         check_selection(env).await?;
+        check_warning_for_workloads(env).await?;
         check_resources(env).await
     };
     let outcome = Box::pin(outcome).await;
@@ -53,6 +54,38 @@ async fn check_selection(env: &TestEnv) -> Result<()> {
     );
     env.cluster.api.shell(&env.namespace, &label).await?;
     expect(env, &plain, PROBES, "[600]").await
+}
+
+/// Uses the policies of a chart that was rendered for a Kubernetes without injection.
+async fn check_warning_for_workloads(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let chart = paths::chart();
+    let only_checks = "--show-only=templates/relaysidecarchecks.yaml";
+    let policies = api
+        .helm(&[
+            "template",
+            "offline",
+            &chart.to_string_lossy(),
+            "--kube-version=1.30.0",
+            only_checks,
+        ])
+        .await?;
+    api.apply_text(&policies).await?;
+    let mut pod = pod(&json!({}));
+    pod["spec"]["restartPolicy"] = "Never".into();
+    let template = json!({"metadata": pod["metadata"], "spec": pod["spec"]});
+    let mut job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "app"}, "spec": {"template": template}});
+    let labeled = expect(env, &job, "{.kind}", WARNING).await;
+    job["spec"]["template"]["metadata"] = json!({});
+    let unlabeled = expect(env, &job, "{.kind}", "Job").await;
+    let kinds = "validatingadmissionpolicies,validatingadmissionpolicybindings";
+    api.kubectl(&[
+        "delete",
+        kinds,
+        "--selector=app.kubernetes.io/instance=offline",
+    ])
+    .await?;
+    labeled.and(unlabeled)
 }
 
 async fn check_resources(env: &TestEnv) -> Result<()> {
