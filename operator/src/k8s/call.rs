@@ -200,7 +200,13 @@ where
 {
     let interval = ms(policy.timeout_ms) / policy.attempts;
     let is_final = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
-    let response = hedge(call, policy.attempts, interval, is_final);
+    // A raised timeout postpones the next call, so this one makes that call's attempts too.
+    let base = Micros::from_millis(policy.timeout_ms);
+    let is_raised = policy.is_hedged()
+        && policy.priority.is_some()
+        && TIMEOUT.lock().current(base, CLOCK.now()) > base;
+    let attempts = policy.attempts * if is_raised { 2 } else { 1 };
+    let response = hedge(call, attempts, interval, is_final);
     call_api(policy, what, response).await
 }
 

@@ -57,6 +57,8 @@ pub struct PodFacts {
     pub deleting_since: Option<Micros>,
     /// Since when this operator has seen the host ready. Meaningful only while it is ready.
     pub host_ready_since: Micros,
+    /// Since when this operator has seen the pod not ready.
+    pub unready_since: Option<Micros>,
     /// Since when this operator has seen the pod wait for a ready host to set up its volumes or
     /// network. No container can start meanwhile.
     pub sandbox_pending_since: Option<Micros>,

@@ -118,7 +118,8 @@ fn crash_looping_since(
         && !pod.container.found_foreign_volume()
         && Mismatch::of(observation, facts).is_none()
         && !protects_host;
-    is_crash_looping.then(|| silent_since(facts, pod))
+    // A quick reboot leaves the host ready, but changes the pod's address, which discards its last report.
+    is_crash_looping.then(|| silent_since(facts, pod).max(pod.unready_since.unwrap_or(Micros(0))))
 }
 
 /// When the pod last reported, or else when it was first seen. Time during which its host was down

@@ -78,7 +78,6 @@ impl Reconciler {
             }
             (Stage::Rereading, Input::ViewRead { result, .. }) => self.on_reread(result, moment),
             (Stage::Scheduling(round), Input::BackgroundScheduled { deferred }) => {
-                let deferred = deferred.filter(|_| !self.background.is_running());
                 self.requeue(&round, deferred, now);
             }
             (stage, input) => panic!("unexpected input {input:?} in stage {stage:?}"),

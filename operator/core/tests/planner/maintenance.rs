@@ -323,6 +323,13 @@ fn crash_looping_pod_is_recreated_with_its_volume() {
         "the host has just returned, so the container may still restart"
     );
     observation.pod_of(3).host_ready_since = Micros(0);
+    observation.pod_of(3).unready_since = Some(now);
+    let after_a_reboot = plan(&observation, &mut tracker, now);
+    assert!(
+        deleted_by(&after_a_reboot).is_empty(),
+        "the pod was ready until just now"
+    );
+    observation.pod_of(3).unready_since = None;
     let late = plan(&observation, &mut tracker, now);
     assert_eq!(deleted_by(&late), ["delete pod db-3"]);
     // Only the pod protects a volume whose PVC is being deleted.

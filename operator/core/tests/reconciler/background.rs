@@ -1,5 +1,6 @@
 //! Which background actions a pass offers, and when a batch may start.
 
+use standby_core::Micros;
 use standby_operator_core::reconciler::limits::CACHE_LAG_MS;
 
 use super::driver::Driver;
@@ -36,4 +37,33 @@ fn deferred_batch_shortens_the_requeue_time() {
     assert!(!background.try_start(now));
     driver.start();
     assert_eq!(driver.requeue_ms(), 201);
+}
+
+#[test]
+fn a_running_batch_does_not_postpone_the_timer_of_an_overdue_status() {
+    let mut driver = Driver::steady();
+    let now = driver.operator.now;
+    assert!(driver.operator.reconciler.background().try_start(now));
+    driver.deferred = Some(Micros::from_millis(70));
+    driver.start();
+    assert_eq!(driver.requeue_ms(), 70);
+}
+
+#[test]
+fn actions_of_separate_batches_do_not_take_turns_while_a_cache_is_stale() {
+    let mut driver = Driver::steady();
+    for serial in [2, 3] {
+        driver.world.pod_of(serial).role_label = None;
+        driver.start();
+        let actions = driver.offered.take().expect("background work");
+        assert_eq!(actions.len(), 1, "{actions:?}");
+        let now = driver.operator.now;
+        driver
+            .operator
+            .reconciler
+            .background()
+            .finish(true, actions, now);
+    }
+    driver.start();
+    assert_eq!(driver.offered, Some(Vec::new()));
 }

@@ -25,6 +25,8 @@ pub struct Driver {
     pub effects: Vec<Effect>,
     /// The background actions offered during that call.
     pub offered: Option<Vec<PlannedAction>>,
+    /// When the background work wants to be reconsidered.
+    pub deferred: Option<Micros>,
 }
 
 impl Environment for Driver {
@@ -42,7 +44,9 @@ impl Environment for Driver {
             }
             Effect::ScheduleBackground { actions, .. } => {
                 self.offered = Some(actions.clone());
-                Some(Input::BackgroundScheduled { deferred: None })
+                Some(Input::BackgroundScheduled {
+                    deferred: self.deferred,
+                })
             }
             _ => None,
         }
@@ -70,6 +74,7 @@ impl Driver {
             slices: Services::default().slices(),
             effects: Vec::new(),
             offered: None,
+            deferred: None,
         }
     }
 

@@ -114,6 +114,7 @@ impl<W: Workload> World<W> {
                 }),
                 // Simulated pods start as soon as they are scheduled, so these timers never matter.
                 host_ready_since: Micros(0),
+                unready_since: None,
                 sandbox_pending_since: None,
                 since: since(&mut seen.pods, &pod.uid, now),
                 created_at: None,

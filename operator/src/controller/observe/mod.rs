@@ -71,7 +71,14 @@ impl FirstSeen {
     /// Drops the entries of deleted pods and PVCs.
     fn retain_objects(&mut self, uids: &BTreeSet<&str>) {
         self.0.retain(|what, _| {
-            let per_object = ["pod/", "deleting/", "ready/", "sandbox/", "held/"];
+            let per_object = [
+                "pod/",
+                "deleting/",
+                "ready/",
+                "unready/",
+                "sandbox/",
+                "held/",
+            ];
             let uid = per_object.iter().find_map(|kind| what.strip_prefix(kind));
             uid.is_none_or(|uid| uids.contains(uid))
         });
@@ -185,6 +192,7 @@ pub fn nodes(
         let mut pod = pod_facts(&object, seen, now);
         pod.sandbox_pending_since = sandbox_pending_since(&object, facts.host, seen, now);
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
+        pod.unready_since = seen.held_since(format!("unready/{}", pod.uid), !pod.ready, now);
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
         pod.zone = host.as_deref().and_then(zone);
         facts.never_promoted = meta::is_never_promoted(object.labels());
@@ -354,6 +362,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         deleting_since: deleting.then(|| seen.since(format!("deleting/{uid}"), now)),
         sandbox_pending_since: None,
         host_ready_since: Micros(0),
+        unready_since: None,
         ready,
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),

@@ -28,7 +28,7 @@ pub(super) struct BackupLane {
 
 impl BackupLane {
     pub fn start(&mut self, mut actions: Vec<TaskAction>, now: Micros) -> Option<Vec<TaskAction>> {
-        actions.retain(|action| !self.batches.uncached(now).contains(action));
+        actions.retain(|action| !self.batches.uncached(now).any(|done| done == action));
         (!actions.is_empty() && self.batches.try_start(now)).then_some(actions)
     }
 

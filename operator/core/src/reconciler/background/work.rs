@@ -14,8 +14,8 @@ use crate::reconciler::spec::ActiveSpec;
 pub struct BackgroundWork<A = PlannedAction> {
     running: bool,
     retry: Retry,
-    /// The last executed actions, and when. Plans repeat them until the caches catch up.
-    executed: Option<(Vec<A>, Micros)>,
+    /// The executed actions that plans repeat while the caches lag, and until when that is assumed.
+    executed: Vec<(A, Micros)>,
 }
 
 impl<A> Default for BackgroundWork<A> {
@@ -23,7 +23,7 @@ impl<A> Default for BackgroundWork<A> {
         Self {
             running: false,
             retry: Retry::up_to(RETRY_MAX_MS),
-            executed: None,
+            executed: Vec::new(),
         }
     }
 }
@@ -45,37 +45,26 @@ impl<A> BackgroundWork<A> {
         } else {
             self.retry.failed(now);
         }
-        if !executed.is_empty() {
-            self.executed = Some((executed, now));
-        }
-    }
-
-    pub(crate) fn is_running(&self) -> bool {
-        self.running
+        let until = now.plus(Micros::from_millis(CACHE_LAG_MS));
+        self.executed
+            .extend(executed.into_iter().map(|action| (action, until)));
     }
 
     /// The actions that ran so recently that the caches may not show them yet.
-    pub(super) fn uncached(&self, now: Micros) -> &[A] {
-        self.recently_executed(now)
-            .map_or(&[], |(actions, _)| actions)
+    pub(super) fn uncached(&self, now: Micros) -> impl Iterator<Item = &A> {
+        let recent = self.executed.iter().filter(move |(_, until)| now <= *until);
+        recent.map(|(action, _)| action)
     }
 
     /// Time until a deferred batch may start, or until a suppressed action may be repeated.
     pub fn retry_in(&mut self, now: Micros) -> Option<Micros> {
         let batch = self.retry.take_deferred(now).filter(|_| !self.running);
-        let repeat = self.recently_executed(now);
-        let repeat = repeat.map(|(_, until)| until.since(now).plus(Micros::from_millis(1)));
-        if repeat.is_none() {
-            self.executed = None;
-        }
+        self.executed.retain(|(_, until)| now <= *until);
+        let repeat = self
+            .executed
+            .first()
+            .map(|(_, until)| until.since(now).plus(Micros::from_millis(1)));
         batch.into_iter().chain(repeat).min()
-    }
-
-    /// The actions that the caches may not reflect yet, and until when that is assumed.
-    fn recently_executed(&self, now: Micros) -> Option<(&[A], Micros)> {
-        let (actions, at) = self.executed.as_ref()?;
-        let until = at.plus(Micros::from_millis(CACHE_LAG_MS));
-        (now <= until).then_some((actions, until))
     }
 }
 
@@ -97,9 +86,9 @@ impl BackgroundWork {
             .collect()
     }
 
-    /// Whether the last batch executed `action` so recently that the caches may not show it yet.
+    /// Whether a batch executed `action` so recently that the caches may not show it yet.
     #[must_use]
     pub fn just_executed(&self, action: &Action, now: Micros) -> bool {
-        self.uncached(now).iter().any(|done| done.action == *action)
+        self.uncached(now).any(|done| done.action == *action)
     }
 }
