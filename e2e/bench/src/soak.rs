@@ -2,7 +2,7 @@
 //! history checked, and must end Ready without manual intervention.
 //!
 //! The rounds take turns between the e2e tests' load, which uses TLS and also reads from each node,
-//! and the mixes of etcd's robustness tests.
+//! and the mixes of etcd's robustness tests, on the HA ports and on a relay's member ports.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,18 +12,19 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use serde::Serialize;
+use standby_e2e::cluster::layout::HOSTS;
 
 use crate::save;
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::Cluster;
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::{Database, MEMBER_RELAY, manifest};
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::faults::catalog::{ALL, FaultKind};
 use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, SOAK_ROUND_TIMEOUT};
 use standby_e2e::load::checked::{CheckedWorkload, Outcome};
-use standby_e2e::load::etcd::robustness::{self, RobustnessLoad, plaintext_manifest};
+use standby_e2e::load::etcd::robustness::{MIXES, RobustnessLoad, plaintext_manifest};
 use standby_e2e::operator;
 use standby_e2e::progress::Progress;
 
@@ -47,7 +48,7 @@ struct Results {
     minutes: f64,
     rounds: usize,
     /// The rounds that ended with a verdict, by their load.
-    verdicts: BTreeMap<&'static str, usize>,
+    verdicts: BTreeMap<String, usize>,
     faults: BTreeMap<&'static str, usize>,
     /// Faults that were drawn but had no target.
     faults_not_done: usize,
@@ -65,8 +66,36 @@ struct Results {
     problems: Vec<String>,
 }
 
-/// The name of the e2e tests' load in the results.
-const CHECKED_LOAD: &str = "CheckedLoad";
+/// The load of a round.
+#[derive(Clone, Copy)]
+enum Traffic {
+    /// One of etcd's mixes, on the HA ports.
+    Mix(&'static str),
+    /// One of etcd's mixes, on the member ports of one host's relay.
+    MixOnMemberPorts(&'static str),
+    /// The e2e tests' load.
+    Checked,
+}
+
+impl Traffic {
+    const ALL: [Self; 5] = [
+        Self::MixOnMemberPorts(MIXES[0]),
+        Self::Mix(MIXES[0]),
+        Self::MixOnMemberPorts(MIXES[1]),
+        Self::Mix(MIXES[1]),
+        Self::Checked,
+    ];
+
+    /// The name in the results.
+    fn name(self) -> String {
+        match self {
+            Self::Mix(mix) => mix.to_owned(),
+            Self::MixOnMemberPorts(mix) => format!("{mix}OnMemberPorts"),
+            Self::Checked => "CheckedLoad".to_owned(),
+        }
+    }
+}
+
 /// The number of faults injected into each cluster.
 const FAULTS_PER_ROUND: usize = 4;
 /// The maximum duration of a fault.
@@ -136,10 +165,8 @@ async fn round(
     random: &mut StdRng,
     results: &mut Results,
 ) -> Result<()> {
-    let mix = robustness::MIXES
-        .get((results.rounds - 1) % (robustness::MIXES.len() + 1))
-        .copied();
-    let mut fixture = start(cluster, name, mix).await?;
+    let traffic = Traffic::ALL[(results.rounds - 1) % Traffic::ALL.len()];
+    let mut fixture = start(cluster, name, traffic).await?;
     let mut guards = Vec::new();
     for number in 0..FAULTS_PER_ROUND {
         let kind = *ALL.choose(random).expect("the catalog is not empty");
@@ -174,20 +201,30 @@ async fn round(
     results.failovers += fixture.db.status().await?.failovers.len();
     fixture.recover().await?;
     let outcome = fixture.load.check(name).await?;
-    let load = mix.unwrap_or(CHECKED_LOAD);
+    let load = traffic.name();
     eprintln!("       {load}: {}", outcome.summary);
     *results.verdicts.entry(load).or_default() += 1;
     add(results, name, &outcome);
     Ok(())
 }
 
-/// Creates a cluster under one of etcd's mixes or, without one, under the e2e tests' load.
-async fn start<'a>(cluster: &'a Cluster, name: &str, mix: Option<&str>) -> Result<Fixture<'a>> {
-    let Some(mix) = mix else {
-        return Fixture::start(cluster, name, &manifest("db")).await;
+/// Creates a cluster under `traffic`.
+async fn start<'a>(cluster: &'a Cluster, name: &str, traffic: Traffic) -> Result<Fixture<'a>> {
+    let (load, db) = match traffic {
+        Traffic::Checked => return Fixture::start(cluster, name, &manifest("db")).await,
+        Traffic::Mix(mix) => {
+            let db = Database::apply(cluster, name, &plaintext_manifest("db")).await?;
+            (RobustnessLoad::start(&db, mix).await?, db)
+        }
+        Traffic::MixOnMemberPorts(mix) => {
+            let manifest = plaintext_manifest("db") + MEMBER_RELAY;
+            let db = Database::apply(cluster, name, &manifest).await?;
+            db.wait_for_relays().await?;
+            let host = cluster.host(HOSTS[0]);
+            (RobustnessLoad::on_member_ports(&db, mix, host).await?, db)
+        }
     };
-    let db = Database::apply(cluster, name, &plaintext_manifest("db")).await?;
-    let load: Box<dyn CheckedWorkload> = Box::new(RobustnessLoad::start(&db, mix).await?);
+    let load: Box<dyn CheckedWorkload> = Box::new(load);
     Fixture::with_load(db, load).await
 }
 
