@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::future::select;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::ReadBuf;
+use tokio::io::{Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::timeout;
@@ -35,6 +35,14 @@ enum Broken {
     Destination,
     /// Memory is short, and this destination has been blocked longest.
     Backlog,
+}
+
+/// What is left in a socket after one copy.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    MayHaveMore,
+    Drained,
+    Closed,
 }
 
 /// How a relayed connection ended.
@@ -111,22 +119,44 @@ fn poll_copy(
         }
         ready!(writable).map_err(|_| Broken::Destination)?;
         backlog.unblock();
-        let peeked = ready!(from.poll_peek(cx, &mut ReadBuf::new(buffer)));
-        let peeked = peeked.map_err(|_| Broken::Source)?;
-        if peeked == 0 {
+        ready!(from.poll_read_ready(cx)).map_err(|_| Broken::Source)?;
+        let mut source = Poll::Ready(Ok(Source::Drained));
+        // `WouldBlock` makes Tokio wait for data that arrives after this call has begun. That saves a
+        // system call for each message, which would only find the socket empty.
+        let _ = from.try_io(Interest::READABLE, || {
+            source = poll_copy_once(cx, from, to, buffer);
+            match source {
+                Poll::Ready(Ok(Source::Drained)) => Err(ErrorKind::WouldBlock.into()),
+                _ => Ok(()),
+            }
+        });
+        if ready!(source)? == Source::Closed {
             let closed = SockRef::from(to).shutdown(Shutdown::Write);
             return Poll::Ready(closed.map_err(|_| Broken::Destination));
         }
-        let written = match to.try_write(&buffer[..peeked]) {
-            Ok(written) => written,
-            Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
-            Err(_) => return Poll::Ready(Err(Broken::Destination)),
-        };
-        // Consume exactly what was written. Any bytes that stayed would be sent again.
-        if discard(from, written).ok() != Some(written) {
-            return Poll::Ready(Err(Broken::Source));
-        }
     }
+}
+
+/// Copies as much as `to` takes in one write.
+fn poll_copy_once(
+    cx: &mut Context<'_>,
+    from: &TcpStream,
+    to: &TcpStream,
+    buffer: &mut [u8],
+) -> Poll<Result<Source, Broken>> {
+    let peeked = ready!(from.poll_peek(cx, &mut ReadBuf::new(buffer)));
+    let peeked = peeked.map_err(|_| Broken::Source)?;
+    if peeked == 0 {
+        return Poll::Ready(Ok(Source::Closed));
+    }
+    Poll::Ready(match to.try_write(&buffer[..peeked]) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(Source::MayHaveMore),
+        Err(_) => Err(Broken::Destination),
+        // Consume exactly what was written. Any bytes that stayed would be sent again.
+        Ok(written) if discard(from, written).ok() != Some(written) => Err(Broken::Source),
+        Ok(written) if written == peeked && peeked < buffer.len() => Ok(Source::Drained),
+        Ok(_) => Ok(Source::MayHaveMore),
+    })
 }
 
 /// Consumes `bytes` that have been peeked.
