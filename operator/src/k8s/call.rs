@@ -101,6 +101,17 @@ impl CallPolicy {
         self.attempts > 1
     }
 
+    /// How many requests to send if the shared timeout is `current`. A raised timeout postpones the
+    /// next call, so this one makes that call's attempts too.
+    fn attempts_within(self, current: Micros) -> u32 {
+        let is_raised = self.priority.is_some() && current > Micros::from_millis(self.timeout_ms);
+        if is_raised && self.is_hedged() {
+            2 * self.attempts
+        } else {
+            self.attempts
+        }
+    }
+
     /// Policy for leader election: the caller sets the timeout, and the call never queues.
     #[must_use]
     pub const fn election(timeout_ms: u64) -> Self {
@@ -200,12 +211,8 @@ where
 {
     let interval = ms(policy.timeout_ms) / policy.attempts;
     let is_final = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
-    // A raised timeout postpones the next call, so this one makes that call's attempts too.
     let base = Micros::from_millis(policy.timeout_ms);
-    let is_raised = policy.is_hedged()
-        && policy.priority.is_some()
-        && TIMEOUT.lock().current(base, CLOCK.now()) > base;
-    let attempts = policy.attempts * if is_raised { 2 } else { 1 };
+    let attempts = policy.attempts_within(TIMEOUT.lock().current(base, CLOCK.now()));
     let response = hedge(call, attempts, interval, is_final);
     call_api(policy, what, response).await
 }

@@ -40,3 +40,20 @@ async fn a_conflict_is_settled_by_a_read_and_does_not_wait_for_a_dead_api_server
         assert_eq!(start.elapsed(), ms(2_000) / limits::API_ATTEMPTS_MAX);
     }
 }
+
+#[test]
+fn a_raised_timeout_doubles_the_attempts_of_hedged_calls_that_use_it() {
+    let usual = limits::API_ATTEMPTS_MAX;
+    for (policy, expected) in [
+        (FAILOVER, [usual, 2 * usual]),
+        (BACKGROUND, [1, 1]),
+        (CallPolicy::election(2_000), [usual, usual]),
+    ] {
+        let timeouts = [policy.timeout_ms, 2 * policy.timeout_ms].map(Micros::from_millis);
+        assert_eq!(
+            timeouts.map(|timeout| policy.attempts_within(timeout)),
+            expected,
+            "{policy:?}"
+        );
+    }
+}
