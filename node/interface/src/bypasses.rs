@@ -9,6 +9,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -19,6 +20,10 @@ use crate::limits::{SERVICE_UPDATE, SERVICE_UPDATE_MAX};
 
 /// The end of the name of a relay's Service.
 const RELAY_SUFFIX: &str = "-relay";
+/// The ends of the names of the other Services that lead to a client port.
+const CLIENT_SERVICE_SUFFIXES: [&str; 3] = ["-rw", "-ro", "-r"];
+/// The end of the name of the Service under which each node has a name.
+const NODES_SUFFIX: &str = "-nodes";
 
 /// What a node knows of the relays. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +35,7 @@ struct Inner {
     relays: Mutex<HashMap<IpAddr, usize>>,
     /// The hosts that lack their relay, as the operator last named them.
     hosts: Mutex<BTreeSet<String>>,
+    followers_replace_relays: AtomicBool,
     relay_returned: Notify,
     must_reconnect: watch::Sender<()>,
 }
@@ -44,6 +50,18 @@ impl Inner {
 fn names_relay(server_name: &str) -> bool {
     let service = server_name.split(['.', ':']).next();
     service.is_some_and(|service| service.ends_with(RELAY_SUFFIX))
+}
+
+/// Whether a host name, which may have a port, is that of a node or of another Service than a relay's.
+fn names_other_route(server_name: &str) -> bool {
+    let mut labels = server_name.split(['.', ':']);
+    let service = labels.next().unwrap_or_default();
+    CLIENT_SERVICE_SUFFIXES
+        .iter()
+        .any(|suffix| service.ends_with(suffix))
+        || labels
+            .next()
+            .is_some_and(|label| label.ends_with(NODES_SUFFIX))
 }
 
 /// Counts an address as a relay's until this is dropped.
@@ -82,6 +100,13 @@ impl Bypasses {
         *known = hosts;
     }
 
+    /// Records whether the relay's Service leads any host's clients to a follower.
+    pub fn set_followers_replace_relays(&self, replace: bool) {
+        self.0
+            .followers_replace_relays
+            .store(replace, Ordering::Relaxed);
+    }
+
     /// Resolves the futures of [`Bypasses::must_reconnect`] after each return of a relay, as soon
     /// as the Service should lead to it. In case the Service was late, that is repeated once all relays
     /// have been back for a while. It runs until it is dropped.
@@ -103,10 +128,13 @@ impl Bypasses {
         }
     }
 
-    /// Whether a client that asked for `server_name` from `source` has bypassed its relay.
+    /// Whether a client that asked for `server_name` from `source` has bypassed its relay. An IP
+    /// address or an alias may stand for any Service, so it counts while followers replace relays.
     #[must_use]
     pub fn is_bypass(&self, server_name: &str, source: IpAddr) -> bool {
-        names_relay(server_name) && !self.0.is_relay(source)
+        let may_mean_relay = self.0.followers_replace_relays.load(Ordering::Relaxed)
+            && !names_other_route(server_name);
+        (names_relay(server_name) || may_mean_relay) && !self.0.is_relay(source)
     }
 
     /// Resolves when the client that has just asked for `server_name` from `source` should

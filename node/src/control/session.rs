@@ -143,6 +143,8 @@ impl Session {
                 let taken = taken.and(self.configure_scrub(&push));
                 let hosts = push.hosts_without_relay.iter().cloned();
                 self.bypasses.set_hosts(hosts.collect());
+                self.bypasses
+                    .set_followers_replace_relays(push.followers_replace_relays);
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
                 return Ok(taken.err());

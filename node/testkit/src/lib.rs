@@ -97,6 +97,7 @@ pub struct LoopbackCluster {
     /// The node that may convert its state to segments.
     may_convert: Option<usize>,
     scrub: Option<v1::ScrubConfig>,
+    followers_replace_relays: bool,
 }
 
 impl LoopbackCluster {
@@ -195,6 +196,7 @@ impl LoopbackCluster {
             level: 0,
             may_convert: None,
             scrub: None,
+            followers_replace_relays: false,
         })
     }
 
@@ -527,6 +529,12 @@ impl LoopbackCluster {
         self.push_with(await_nodes, false).await
     }
 
+    /// Tells the nodes whether the relay's Service leads to followers.
+    pub async fn set_followers_replace_relays(&mut self, replace: bool) -> anyhow::Result<()> {
+        self.followers_replace_relays = replace;
+        self.push(&[]).await
+    }
+
     async fn push_with(&self, await_nodes: &[NodeId], stopped: bool) -> anyhow::Result<()> {
         let peers: Vec<_> = self
             .nodes
@@ -555,6 +563,7 @@ impl LoopbackCluster {
             level: self.level,
             may_convert: false,
             hosts_without_relay: Vec::new(),
+            followers_replace_relays: self.followers_replace_relays,
             feed: None,
             scrub: self.scrub.clone(),
         };

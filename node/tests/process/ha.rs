@@ -383,15 +383,28 @@ async fn move_leader_answers_once_the_new_primary_serves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn on_its_client_port_a_follower_forwards_only_for_clients_that_named_the_relay() {
-    let cluster = start::<Client>(3).await;
+async fn on_its_client_port_a_follower_forwards_only_for_clients_that_may_mean_the_relay() {
+    let mut cluster = start::<Client>(3).await;
     let mut reader = client(&cluster, 2).await;
-    for (host, writes) in [
-        ("db-ro:2379", 0),
-        ("db-relay:2379", 1),
-        ("db-relay.shop.svc", 2),
-        ("db-r.my-relay", 2),
+    let mut writes = 0;
+    for (host, replaces_relay, is_forwarded) in [
+        ("db-ro:2379", false, false),
+        ("db-relay:2379", false, true),
+        ("db-relay.shop.svc", false, true),
+        ("db-r.my-relay", false, false),
+        ("10.96.0.7:2379", true, true),
+        ("[fd00::7]:2379", true, true),
+        ("etcd.example.org", true, true),
+        ("db-ro:2379", true, false),
+        ("db-3.db-nodes.shop.svc", true, false),
+        ("10.96.0.7:2379", false, false),
     ] {
+        cluster
+            .set_followers_replace_relays(replaces_relay)
+            .await
+            .expect("push");
+        cluster.fresh_report(2).await.expect("the push has arrived");
+        writes += i64::from(is_forwarded);
         let body = r#"{"key": "aw=="}"#;
         let request = format!(
             "POST /v3/kv/put HTTP/1.1\r\nHost: {host}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",

@@ -6,7 +6,7 @@ use standby_operator_core::model::{
     HostWithoutRelay, LinkState, Moment, Observation, RelayAbsence, RelayFacts, RelayHosts,
 };
 use standby_operator_core::plan::{
-    draining_forwarders, forwarders, named_nodes, plan, relay_fallbacks,
+    draining_forwarders, followers_replace_relays, forwarders, named_nodes, plan, relay_fallbacks,
 };
 use standby_operator_core::spec::relay::Routing;
 use standby_operator_core::status::status;
@@ -265,6 +265,24 @@ fn each_node_stands_in_for_one_relay_unless_hints_name_the_hosts() {
     let mut observation = with_missing_relays(Routing::LocalOrDirect);
     observation.lose(2);
     assert_eq!(fallbacks(&observation).unwrap(), ["db-1:a", "db-3:b"]);
+}
+
+#[test]
+fn nodes_are_told_whether_followers_replace_relays() {
+    for routing in [
+        Routing::Local,
+        Routing::LocalOrDirect,
+        Routing::PreferSameNode,
+        Routing::Primary,
+    ] {
+        let observation = with_missing_relays(routing);
+        let found = relay_fallbacks(&observation, &Tracker::default()).unwrap_or_default();
+        assert_eq!(
+            followers_replace_relays(&observation),
+            !found.followers.is_empty(),
+            "{routing:?}"
+        );
+    }
 }
 
 #[test]

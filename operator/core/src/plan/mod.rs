@@ -36,7 +36,9 @@ use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::damage::Delay;
 pub use crate::rules::groups::Member;
-pub use crate::rules::relay::{Fallback, RelayFallbacks, relay_fallbacks};
+pub use crate::rules::relay::{
+    Fallback, RelayFallbacks, followers_replace_relays, relay_fallbacks,
+};
 pub use crate::rules::rollout::RolloutStep;
 use crate::rules::rollout::trial;
 pub use crate::rules::routes::{draining_forwarders, forwarders, named_nodes};

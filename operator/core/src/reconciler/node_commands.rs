@@ -10,7 +10,7 @@ use crate::limits::LEVEL_FIRST;
 use crate::model::{Action, Observation};
 use crate::resources::view::loss_summary;
 use crate::rules::damage;
-use crate::rules::relay::hosts_awaiting_relay;
+use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay};
 use crate::rules::site::own_nodes;
 
 /// The commands that a plan has for the cluster's nodes.
@@ -36,6 +36,8 @@ pub struct NodeCommands {
     pub hash_revision: i64,
     /// The hosts whose clients may bypass their relay.
     pub hosts_without_relay: Vec<String>,
+    /// Whether `NAME-relay` may lead clients to followers.
+    pub followers_replace_relays: bool,
     /// The nodes that get no commands, because it is unknown whether they support the feed. A push
     /// without it would make them forget their sources.
     unreported: BTreeSet<String>,
@@ -80,6 +82,7 @@ impl NodeCommands {
             scrub_requests: damage::scrub_requests(observation),
             hash_revision: damage::hash_revision(observation),
             hosts_without_relay: hosts_awaiting_relay(observation),
+            followers_replace_relays: followers_replace_relays(observation),
             unreported: unreported.map(|(name, _)| name.clone()).collect(),
             never_promoted: observation.replicas.keys().cloned().collect(),
             view,

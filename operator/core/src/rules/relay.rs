@@ -97,3 +97,11 @@ pub fn hosts_awaiting_relay(observation: &Observation) -> Vec<String> {
         .map(str::to_owned)
         .collect()
 }
+
+/// Whether more hosts lack a relay than the primary can serve, so that followers serve the others.
+#[must_use]
+pub fn followers_replace_relays(observation: &Observation) -> bool {
+    observation.cluster.relay.as_ref().is_some_and(|relay| {
+        relay.routing == Routing::LocalOrDirect && relay.uncovered_hosts(|_| true).nth(1).is_some()
+    })
+}

@@ -93,6 +93,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         level: commands.level.unwrap_or_default(),
         may_convert: commands.may_convert.as_deref() == Some(node),
         hosts_without_relay: commands.hosts_without_relay.clone(),
+        followers_replace_relays: commands.followers_replace_relays,
         feed: commands.feed.get(node).map(feed_config),
         scrub: Some(v1::ScrubConfig {
             interval_seconds: cluster.scrub.interval_seconds,
