@@ -2,6 +2,14 @@
 //!
 //! A node only reports what it lacks and for how long. The operator compares the nodes and decides.
 //! A counter that cannot be read is left out, which the operator takes as no evidence.
+//!
+//! | Counter | Source | Note |
+//! |---|---|---|
+//! | Throttled periods | `nr_throttled` in the cgroup's `cpu.stat` | The throttled time is not used, because it is summed over CPUs. |
+//! | Time running and waiting | `/proc/self/task/*/schedstat` | Also shows a limit above the container, which it cannot read |
+//! | The host's idle time | `/proc/uptime` | The lowest of the last 10 s |
+//! | Lost segments for each peer | `tcp_info`, through `sock_diag` | Only a sender can count them, so the operator joins the reports of both ends. |
+//! | Traffic | `/proc/self/net/dev` | Heavy traffic can cause loss, and would follow the role. |
 
 mod counters;
 mod cpu;

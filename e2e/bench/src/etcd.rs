@@ -1,6 +1,8 @@
 //! `bench etcd`: runs etcd's load generator alternately against a primary with a synchronous
 //! standby and against a three-member etcd. Both run on loopback, without TLS, with data on disk.
 //! [`scale`] has the loads that measure one process, and [`deployed`] those on the default deployment.
+//!
+//! Keys have 8 bytes and values 256. Each figure is the median of the rounds.
 
 mod auth;
 pub mod deployed;

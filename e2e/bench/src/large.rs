@@ -1,5 +1,16 @@
 //! `bench large`: starts, latency, failover, resync, backup and restore with many GiB of etcd data,
 //! under the Kubernetes mix. Nodes are processes on loopback, without TLS, and share one disk.
+//!
+//! | Part | Method | Key in `ratios` |
+//! |---|---|---|
+//! | `start` | From a start after SIGKILL, with an empty page cache, to the first read | `start-read`: the bytes read from the disk, divided by those of the values |
+//! | `latency` | Writes for `--seconds`, and then during a physical compaction | `steady-p99`, `compaction-p99`: divided by that at a tenth of the size |
+//! | `reclaim` | Writes during a compaction and a `defrag` | `reclaim-p99`: the same |
+//! | `failover` | From SIGKILL of the primary to a put on the next one, without detection and Kubernetes | `failover`: divided by the time with 100 objects |
+//! | `rolling-update` | Each node is down for `--seconds`, and starts with an empty page cache | None; see `resyncs` |
+//! | `resync`, `backup`, `restore` | From an empty page cache and without load. The archive is an unencrypted directory. A restore ends with a node's first read. | The speed divided by that of sequential writes |
+//!
+//! A compaction or `defrag` counts for at least 2 s.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -77,7 +88,7 @@ pub struct Options {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Results {
-    /// See `docs/dev/benchmarks.md`.
+    /// See the table in this module's comment.
     ratios: BTreeMap<String, f64>,
     limits_page_cache: bool,
     parts: BTreeMap<String, Value>,

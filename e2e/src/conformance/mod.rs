@@ -1,6 +1,11 @@
 //! `cargo xtask conformance etcd`: runs the published tests of etcd, and of the storage layers of
 //! Kubernetes, Cilium and Vitess, against a standalone node, or a cluster if a test starts several
 //! members.
+//!
+//! - The tests start `e2e/etcd/shim` as `etcd`. It drops raft's flags and executes the node.
+//! - Kubernetes' tests embed etcd's server. `e2e/go/kubestorage` replaces that one package with code
+//!   that starts the shim.
+//! - Cilium's tests expect a running server, which `e2e/etcd/with-server` starts.
 
 mod runner;
 mod selection;

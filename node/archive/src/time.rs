@@ -1,5 +1,15 @@
 //! Finds the place of a time in the log (B7). The primary's clock entries decide. The archiver's
 //! dates in the listing say which objects to read, and expose a clock entry that is wrong.
+//!
+//! For a time *T*:
+//!
+//! - The dates in the names of log objects and tips select the objects to read. If they ascend, these
+//!   are the few around *T*. If they end in the future, the last minute's are read too, because the
+//!   archiver may still ignore a correction.
+//! - Each clock entry in them is before or after *T*. The index is certain if the earlier ones all come
+//!   first and end with their highest, and the later ones begin with their lowest.
+//! - An entry next to that index is in doubt if the archiver's dates contradict it by more than 5 s and
+//!   allow the other side of *T*.
 
 use standby_core::{CLOCK_EVERY_MS, Entry, Index};
 

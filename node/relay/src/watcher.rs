@@ -1,4 +1,7 @@
 //! Follows each node's role through its probe port, and checks the host of a node that goes quiet.
+//!
+//! After a missing reply, the relay opens TCP connections to that port, which the kernel of a slow node
+//! still completes. `TCP_USER_TIMEOUT` is not used, because it also fires on a closed receive window.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;

@@ -1,6 +1,12 @@
 //! Decides when a pass runs, which requests it answers, and which findings stand. No I/O.
 //!
 //! The interval counts the node's running time, so the wall clock only dates the results.
+//!
+//! - A request is a token in `PushView`. A new token restarts the pass, so its answer covers every
+//!   file.
+//! - A finding is checked again at a start, after a resync, and when its file's inode changes. Damage
+//!   can hide later damage, so withdrawing the last finding also withdraws the answers, and starts a
+//!   pass.
 
 use standby_control::v1;
 use standby_store::volume::{ScrubFinding, ScrubPass, StoredScrub};

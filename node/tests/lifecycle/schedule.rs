@@ -1,4 +1,12 @@
 //! Draws a seed's steps, heals its faults, and requires every operation to work again.
+//!
+//! Most etcd seeds begin with tables, and their nodes convert to segments during the steps. Some begin
+//! by following another cluster. A dry run, an aborted cutover and a finished one then overlap the
+//! steps, and the mirror is killed during them. Half of etcd's exports are an `import` from the
+//! primary's URL.
+//!
+//! Two thirds of the ZEO imports follow a growing file, and must continue through a failover. Every ZEO
+//! export ends with an `--append`.
 
 use std::rc::Rc;
 

@@ -1,4 +1,8 @@
 //! Measures replication lag: the time from a put's acknowledgment until a watch on a member sees it.
+//!
+//! Replication lag runs from a put's acknowledgement until a watch on the slowest member sees it, with
+//! a probe every 10 ms. It is measured at 1,000 puts per second, and under the full load, where it
+//! includes waiting for CPU. Longer batches on the feed add lag but no throughput.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

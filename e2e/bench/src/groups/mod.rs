@@ -1,5 +1,14 @@
 //! `bench groups`: put throughput at home with a remote group of three and with none, and the
 //! group's replication lag. All nodes are processes on loopback, without TLS, with data on disk.
+//!
+//! 100 writers alternate between two clusters of a primary and a standby. The group pulls from the
+//! standby, through a proxy that adds 100 ms in each direction.
+//!
+//! A real group has its own machines, but here it competes with the home for CPU. So the benchmark
+//! reports the ratio both as measured and divided by the share of its CPU that the home kept: `min(1,
+//! (cores − group) / home)`. `group` is the CPU use of the members and the proxy. `home` is that of the
+//! primary, the standby and the load generator in the round without a group. The allowance covers
+//! neither the CPU that the standby spends on the feed, nor waiting for a CPU or for the shared disk.
 
 mod lag;
 mod nodes;

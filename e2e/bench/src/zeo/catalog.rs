@@ -1,4 +1,9 @@
 //! Stock Python clients, 1 ms away, write to one catalog of BTrees, on two synced nodes and on `runzeo`.
+//!
+//! The part `catalog` has four Python clients add documents to 40 `BTrees`, while a fifth makes
+//! unrelated commits. `catalog-rebuild` commits one transaction with 11,000 conflicts, while an editor
+//! changes 30 of those sets again. A proxy adds 1 ms to each round trip. The ratios with the suffix
+//! `-other` compare the times of the unrelated or the editor's commits.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

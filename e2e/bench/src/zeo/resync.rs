@@ -1,4 +1,6 @@
 //! The speed at which an empty node resyncs, against sequential writes to the same disk.
+//!
+//! The disk's sequential write speed is the mean of a measurement before and one after each resync.
 
 use std::time::{Duration, Instant};
 

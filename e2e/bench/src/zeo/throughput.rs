@@ -1,5 +1,9 @@
 //! Loads and commits per second of raw clients, in alternating rounds on two synced nodes and on
 //! `runzeo`.
+//!
+//! The loads use `Z5` and 20,000 cached records of 1 KB, so they show what the server can do, not how
+//! much faster an application gets. The commit lock bounds the rate of commits, because each holds it
+//! for one client round trip.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,5 +1,8 @@
 //! The ZEO side of the harness: unmodified Python clients that run a bank, the checker of their
 //! history, and a Zope site.
+//!
+//! The clients run in a network namespace with the advised sysctls. Six tests block the clients, as a
+//! stopped server process does; they continue on new clients and require the blocked ones to recover.
 
 mod check;
 mod counter;

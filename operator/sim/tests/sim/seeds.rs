@@ -2,6 +2,18 @@
 //!
 //! `SIM_SEED=N` replays one seed with its event log. `SIM_SEEDS=N` or `SIM_HOURS=N` sets the length
 //! of the default runs, and `SIM_FROM=N` its first seed.
+//!
+//! In odd seeds, every other etcd client connects to a random node, which forwards its requests. No
+//! request may be applied twice, and none that was refused may be applied.
+//!
+//! One seed in four has one or two replica groups, up to 200 ms away, which are also partitioned,
+//! powered off, resized and removed. Their clients' reads are checked like any others, and must never
+//! go back across a restart. A partitioned group must stay in its Service, and after some bursts the
+//! home must become `Ready` before its groups return. Then every group must catch up, with one member
+//! pulling from the home.
+//!
+//! In one seed in five, the following operator may take the Lease early. One seed in three asks for two
+//! standbys, if it has enough nodes.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,8 @@
 //! An existing `Data.fs` that an export continues. It gains all new transactions or none.
+//!
+//! `export --append` holds `FileStorage`'s lock. It gives the first new transaction status `c` and a
+//! length beyond the file's end, which hides the rest too, and corrects both once the records and blobs
+//! are synced.
 
 use std::fs::{File, TryLockError};
 use std::mem;

@@ -1,4 +1,11 @@
 //! Keeps an import current while the old server commits, so that little is left at the end.
+//!
+//! `FileStorage` writes a transaction with status `c` at the vote, and then changes that byte or
+//! truncates the file. So `--follow` keeps the end of the last committed transaction, and reads
+//! everything after it again in each round. A new inode or a changed last transaction reveals a pack,
+//! and any invalidation reveals another writer. The comparison keeps its set of visited objects, so a
+//! round loads only what changed. Only a signal ends the import, because the file's lock is also free
+//! while the server restarts, and between runs of `zodbconvert`.
 
 use std::io::{self, Write as _};
 
