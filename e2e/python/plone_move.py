@@ -55,7 +55,8 @@ def revisions(storage: Any, last: bytes) -> dict[tuple[bytes, bytes, str], bytes
 def compare(site: Site) -> str:
     """The file has what runzeo wrote before the move, and what was appended on the way back."""
     section = site.on_standby.split("<clientstorage>")[1].split("</clientstorage>")[0]
-    config = f"%import ZEO\n<clientstorage>\nread-only true{section}</clientstorage>"
+    section = section.replace("$(ZEO_READ_ONLY)", "true")
+    config = f"%import ZEO\n<clientstorage>{section}</clientstorage>"
     with (
         closing(ZODB.config.storageFromString(config)) as cluster,
         closing(FileStorage("Data.fs", blob_dir="blobs", read_only=True)) as file,
