@@ -38,11 +38,13 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         slow.undo();
         fixture.reset_baseline().await?;
     }
-    // The probe runs last, because the history checker allows no other writers.
-    let db = fixture.db.clone();
     fixture.finish().await?;
-    // It tests the fault itself, for which one interface is enough.
+    // The probe tests the fault itself, for which one interface is enough. It gets a new cluster,
+    // because after 30 s the kernel writes back the load's data, which blocks a throttled disk.
     if env.interface == Interface::Etcd {
+        let db = env
+            .database_with(&(manifest("probe") + KEEP_SLOW_NODES))
+            .await?;
         for role in ["standby", "primary"] {
             expect_throttle_limits_writes(&db, role).await?;
         }
