@@ -65,13 +65,14 @@ async fn damaged_record_exits_the_node_and_the_next_start_rebuilds_the_state() {
     let mut cluster = used_cluster::<Zeo>().await;
     shut_down(&mut cluster, 2);
     let data = cluster.node(2).data_dir().to_owned();
+    // The search is from the end, because `value-3` also matches if its checksum begins with `7`.
     let wanted = value(37);
     let found = files(&data.join("engine/records"))
         .into_iter()
         .find_map(|(path, bytes)| {
             Some((
                 path,
-                bytes.windows(wanted.len()).position(|at| at == wanted)?,
+                bytes.windows(wanted.len()).rposition(|at| at == wanted)?,
             ))
         });
     let (file, offset) = found.expect("a record file holds the value");
