@@ -275,13 +275,17 @@ fn nodes_are_told_whether_followers_replace_relays() {
         Routing::PreferSameNode,
         Routing::Primary,
     ] {
-        let observation = with_missing_relays(routing);
-        let found = relay_fallbacks(&observation, &Tracker::default()).unwrap_or_default();
-        assert_eq!(
-            followers_replace_relays(&observation),
-            !found.followers.is_empty(),
-            "{routing:?}"
-        );
+        for missing in 0..=5 {
+            let mut observation = with_missing_relays(routing);
+            let relay = observation.cluster.relay.as_mut().unwrap();
+            relay.uncovered.as_mut().unwrap().truncate(missing);
+            let found = relay_fallbacks(&observation, &Tracker::default()).unwrap_or_default();
+            assert_eq!(
+                followers_replace_relays(&observation),
+                !found.followers.is_empty(),
+                "{routing:?} with {missing} relays missing"
+            );
+        }
     }
 }
 
