@@ -205,7 +205,8 @@ pub fn find_file(dir: &Path, content: &[u8]) -> Option<PathBuf> {
     })
 }
 
-/// Flips a bit in the first occurrence of `text` in a ZEO node's record files.
+/// Flips a bit in the last occurrence of `text` in a ZEO node's record file. The first may be
+/// accidental: `value-3` matches `value-37` if its checksum begins with `7`.
 pub fn damage_record(data_dir: &Path, text: &str) {
     let files = std::fs::read_dir(data_dir.join("engine/records")).expect("list the records");
     let found = files.into_iter().find_map(|file| {
@@ -213,7 +214,7 @@ pub fn damage_record(data_dir: &Path, text: &str) {
         let bytes = std::fs::read(&path).ok()?;
         let at = bytes
             .windows(text.len())
-            .position(|window| window == text.as_bytes());
+            .rposition(|window| window == text.as_bytes());
         Some((path, at?))
     });
     let (path, at) = found.expect("a record has the text");

@@ -7,10 +7,8 @@ use standby_core::OTHER_INTERFACE_MESSAGE;
 use standby_testkit::Interface;
 
 use super::client::Zeo;
-use crate::damage::used_cluster;
-use crate::support::{
-    assert_holds, catch_up, client, create_all, flip_bits, shut_down, start, value,
-};
+use crate::damage::{damage_record, used_cluster};
+use crate::support::{assert_holds, catch_up, client, create_all, shut_down, start, value};
 use crate::workload::Workload;
 
 for_each_interface!(volume_is_refused_and_unchanged_under_the_other_interface);
@@ -64,19 +62,7 @@ async fn volume_is_refused_and_unchanged_under_the_other_interface<W: Workload>(
 async fn damaged_record_exits_the_node_and_the_next_start_rebuilds_the_state() {
     let mut cluster = used_cluster::<Zeo>().await;
     shut_down(&mut cluster, 2);
-    let data = cluster.node(2).data_dir().to_owned();
-    // The search is from the end, because `value-3` also matches if its checksum begins with `7`.
-    let wanted = value(37);
-    let found = files(&data.join("engine/records"))
-        .into_iter()
-        .find_map(|(path, bytes)| {
-            Some((
-                path,
-                bytes.windows(wanted.len()).rposition(|at| at == wanted)?,
-            ))
-        });
-    let (file, offset) = found.expect("a record file holds the value");
-    flip_bits(&file, offset, 1);
+    damage_record(cluster.node(2).data_dir(), "value-37");
 
     cluster
         .start_node(2)
