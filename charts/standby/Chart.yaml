@@ -2,8 +2,8 @@ apiVersion: v2
 name: standby
 description: An operator for etcd v3 and ZEO storage with a primary, a synchronous standby and read replicas.
 type: application
-version: 0.6.0
-appVersion: 0.6.0
+version: 0.7.0
+appVersion: 0.7.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
 # `cargo xtask dist` adds the images and the links, which depend on where a release is published.
@@ -13,8 +13,8 @@ annotations:
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
   artifacthub.io/changes: |
-    - kind: added
-      description: The install command also provides the kubectl plugin
+    - kind: changed
+      description: An etcd node limits its clients only when its memory is short
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1
