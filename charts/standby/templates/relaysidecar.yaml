@@ -101,7 +101,7 @@ spec:
             '--zeo-listen=127.0.0.' + string(position + 1) + ':8100',
             '--read-listen=127.0.0.' + string(position + 1) + ':8101',
             '--probe-listen=0.0.0.0:' + string(23820 + position),
-            '--max-connections=20000'
+            '--max-connections=1000000'
           ]),
           'env': dyn([{
             'name': 'STANDBY_RELAY_MEMBER_LISTEN',

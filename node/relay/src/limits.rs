@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// Default of `--max-connections`.
 pub const CONNECTIONS_DEFAULT: u32 = 1_024;
+/// Maximum of `--max-connections`. With it, only open files and memory limit the connections.
+pub const CONNECTIONS_UNLIMITED: u32 = 1_000_000;
+/// The least memory that a relayed connection takes.
+pub const CONNECTION_BYTES: u64 = 8 << 10;
 /// Default of `--hold-timeout-ms`.
 pub const HOLD_DEFAULT_MS: u32 = 30_000;
 /// Default of `--shutdown-timeout-ms`.
@@ -138,6 +142,8 @@ pub const STALLED_AFTER: Duration = Duration::from_secs(30);
 /// How long a relay behind a Service keeps running after SIGTERM even when idle, because kube-proxy
 /// may still route to it.
 pub const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
+/// How long before the end of its shutdown timeout a relay has the nodes close its remaining clients.
+pub const LAST_NOTICE: Duration = Duration::from_secs(1);
 /// The time over which nodes move the clients of a stopping relay, if its shutdown timeout allows that.
 pub const GRADUAL_STOP_MS: u64 = 30_000;
 /// The shutdown timeout that does. It leaves time for the last clients' requests.

@@ -7,7 +7,9 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, value_parser};
 
 use crate::address::Seed;
-use crate::limits::{CONNECTIONS_DEFAULT, HOLD_DEFAULT_MS, SHUTDOWN_DEFAULT_MS};
+use crate::limits::{
+    CONNECTIONS_DEFAULT, CONNECTIONS_UNLIMITED, HOLD_DEFAULT_MS, SHUTDOWN_DEFAULT_MS,
+};
 
 /// The relay's flags.
 #[derive(Clone, Debug, Args)]
@@ -64,7 +66,7 @@ pub struct Options {
 
     /// Maximum number of client connections, relayed or held. Further ones are reset.
     #[arg(long, env = "STANDBY_RELAY_MAX_CONNECTIONS", value_name = "COUNT",
-          default_value_t = CONNECTIONS_DEFAULT, value_parser = value_parser!(u32).range(1..=1_000_000))]
+          default_value_t = CONNECTIONS_DEFAULT, value_parser = value_parser!(u32).range(1..=i64::from(CONNECTIONS_UNLIMITED)))]
     pub max_connections: u32,
 
     /// How long a new connection waits for a primary before it is reset.

@@ -15,7 +15,9 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::Access;
 use crate::connection::Route;
-use crate::limits::{ACCEPT_PAUSE, GRADUAL_STOP_TIMEOUT_MIN_MS, MEMBER_HOLD_MIN, SHUTDOWN_DELAY};
+use crate::limits::{
+    ACCEPT_PAUSE, GRADUAL_STOP_TIMEOUT_MIN_MS, LAST_NOTICE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY,
+};
 use crate::metrics::Reason;
 use crate::options::Options;
 use crate::probe::Probes;
@@ -198,8 +200,17 @@ impl Clients<'_> {
             self.tasks.wait().await;
         };
         let limit = Duration::from_millis(self.options.shutdown_timeout_ms.into());
-        // After a timeout, the log line below reports the connections that are left.
-        let _ = timeout(limit, drained).await;
+        let notice = LAST_NOTICE.min(limit / 2);
+        if timeout(limit.saturating_sub(notice), drained)
+            .await
+            .is_err()
+        {
+            // Even without a successor, watches must end in order, or quiet ones could not resume.
+            self.state.announce_stop();
+            self.tasks.close();
+            // After a timeout, the log line below reports the connections that are left.
+            let _ = timeout(notice, self.tasks.wait()).await;
+        }
         tracing::info!(connections = self.tasks.len(), "relay stopped");
     }
 }

@@ -7,7 +7,10 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use rustix::process::{Resource, getrlimit};
 use standby_interface::cgroup_memory_limit;
-use standby_relay::limits::{FILES_RESERVED, LOOKUP_THREADS_MAX, MEMBER_PORTS, MEMORY_MIN_BYTES};
+use standby_relay::limits::{
+    CONNECTION_BYTES, CONNECTIONS_UNLIMITED, FILES_RESERVED, LOOKUP_THREADS_MAX, MEMBER_PORTS,
+    MEMORY_MIN_BYTES,
+};
 use standby_relay::{Listeners, Options};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -54,6 +57,13 @@ impl Flags {
             .context("cannot start the runtime")?;
         let mut options = within_file_limit(&self.options)?;
         options.memory_limit = self.memory_limit.or_else(cgroup_memory_limit);
+        if self.options.max_connections == CONNECTIONS_UNLIMITED
+            && let Some(Ok(fitting)) = options
+                .memory_limit
+                .map(|bytes| u32::try_from(bytes / CONNECTION_BYTES))
+        {
+            options.max_connections = options.max_connections.min(fitting);
+        }
         let result = runtime.block_on(serve(options));
         // A DNS lookup may be blocked.
         runtime.shutdown_background();
@@ -72,14 +82,14 @@ fn within_file_limit(options: &Options) -> anyhow::Result<Options> {
          for each connection"
     );
     let mut options = options.clone();
-    if allowed < options.max_connections {
+    if allowed < options.max_connections && options.max_connections != CONNECTIONS_UNLIMITED {
         tracing::warn!(
             files,
             connections = allowed,
             "the open file limit (ulimit -n) allows fewer connections than --max-connections"
         );
-        options.max_connections = allowed;
     }
+    options.max_connections = options.max_connections.min(allowed);
     Ok(options)
 }
 

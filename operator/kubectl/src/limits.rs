@@ -71,8 +71,8 @@ pub const fn ms(milliseconds: u64) -> Duration {
 pub const SIDECARS_MAX: usize = 4;
 /// The probe port of a pod's first sidecar. Further ones count up from it.
 pub const SIDECAR_PROBE_PORT: u16 = 23_820;
-/// The connections of a sidecar: the most that any node takes.
-pub const SIDECAR_CONNECTIONS_MAX: u32 = 20_000;
+/// The connections of a sidecar: as many as its open files and memory allow.
+pub const SIDECAR_CONNECTIONS_MAX: u32 = 1_000_000;
 /// The time from a sidecar's start to its first liveness probe.
 pub const SIDECAR_PROBE_DELAY_SECONDS: u32 = 5;
 /// The same with Istio, which redirects probes to a proxy that may start after all init containers.

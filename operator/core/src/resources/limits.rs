@@ -75,8 +75,8 @@ pub const RELAY_LIVENESS_PERIOD_SECONDS: i32 = 1;
 pub const RELAY_LIVENESS_FAILURES_MAX: i32 = 2;
 /// Grace period of a relay that failed its liveness probe. It cannot drain its clients.
 pub const RELAY_LIVENESS_GRACE_SECONDS: i64 = 1;
-/// The connections of a relay without a memory limit: the most that any node takes.
-pub const RELAY_CONNECTIONS_MAX: u64 = 20_000;
+/// The connections of a relay without a memory limit: as many as its open files allow.
+pub const RELAY_CONNECTIONS_MAX: u64 = 1_000_000;
 /// The connections of a relay with the lowest memory limit.
 pub const RELAY_CONNECTIONS_MIN: u64 = 1_024;
 /// A relay takes one connection for each this much of its memory limit. Three quarters of that are

@@ -79,7 +79,7 @@ fn the_connection_limit_follows_the_memory_limit_unless_the_user_sets_it() {
     let memory = |limit| json!({ "name": "relay", "resources": { "limits": { "memory": limit } } });
     let own = json!({ "name": "relay", "env": [{ "name": NAME, "value": "7" }] });
     for (container, expected) in [
-        (json!({ "name": "relay" }), "20000"),
+        (json!({ "name": "relay" }), "1000000"),
         (memory("128Mi"), "4096"),
         (memory("16Mi"), "1024"),
         (own, "7"),

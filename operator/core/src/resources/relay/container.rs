@@ -112,8 +112,7 @@ fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
     all.map(variable).collect()
 }
 
-/// As many connections as the nodes take, or as fit the relay's memory limit. `None` if the user has
-/// set the number.
+/// As many connections as fit the relay's memory limit. `None` if the user has set the number.
 fn connections_max(relay: &Relay) -> Option<u64> {
     let overlay = relay.overlay.containers.first();
     let mut variables = overlay
@@ -129,13 +128,5 @@ fn connections_max(relay: &Relay) -> Option<u64> {
     let fitting = memory.map_or(u64::MAX, |bytes| {
         bytes / limits::RELAY_MEMORY_PER_CONNECTION_BYTES
     });
-    let nodes = if relay.has_member_ports {
-        addresses::MEMBER_PORTS.len() as u64
-    } else {
-        1
-    };
-    Some(fitting.clamp(
-        limits::RELAY_CONNECTIONS_MIN,
-        nodes * limits::RELAY_CONNECTIONS_MAX,
-    ))
+    Some(fitting.clamp(limits::RELAY_CONNECTIONS_MIN, limits::RELAY_CONNECTIONS_MAX))
 }
