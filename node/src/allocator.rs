@@ -1,10 +1,13 @@
-//! The binary's allocator, and returning its free pages to the system near the memory limit.
+//! The binary's allocator, and the thread that measures the memory in use and returns free pages to
+//! the system near the limit.
 //!
 //! jemalloc keeps freed pages in the arena of the thread that allocated them, for ten seconds or
 //! for as long as that thread is idle. A key index that is freed and grows again would count twice.
 
 use std::ptr::null_mut;
 use std::time::Duration;
+
+use standby_interface::{SocketMemory, report_memory};
 
 /// The shortest interval between checks of the resident memory.
 const CHECK_EVERY_MIN_MS: u64 = 10;
@@ -14,6 +17,9 @@ const CHECK_EVERY_MAX_MS: u64 = 250;
 const GROWTH_BYTES_PER_MS: u64 = 4 << 20;
 /// Free pages are returned while more than this share of the limit is resident.
 const PURGE_ABOVE_PERCENT: u64 = 65;
+/// They are also returned while less than this is left, so that they never put a small node under
+/// pressure.
+const PURGE_WITHIN_BYTES: u64 = 72 << 20;
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -24,16 +30,28 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 #[unsafe(export_name = "_rjem_malloc_conf")]
 static OPTIONS: &[u8; 10] = b"narenas:8\0";
 
-/// Starts a thread that returns free pages whenever the process nears `limit_bytes`.
+/// Starts a thread that reports the memory in use, after returning free pages if it nears `limit_bytes`.
 pub fn purge_near(limit_bytes: u64) -> std::io::Result<()> {
     let threshold_bytes = limit_bytes / 100 * PURGE_ABOVE_PERCENT;
+    let threshold_bytes = threshold_bytes.min(limit_bytes.saturating_sub(PURGE_WITHIN_BYTES));
+    let sockets = SocketMemory::of_process();
     let watch = move || {
+        let mut can_purge = true;
         loop {
-            let resident = resident_bytes().unwrap_or(0);
-            if resident > threshold_bytes && !purge() {
-                return tracing::warn!("cannot return free memory to the system");
+            let in_sockets = sockets.as_ref().and_then(SocketMemory::bytes).unwrap_or(0);
+            let measure = || Some(resident_bytes()? + in_sockets);
+            let mut used = measure();
+            if can_purge && used > Some(threshold_bytes) {
+                can_purge = purge();
+                if !can_purge {
+                    tracing::warn!("cannot return free memory to the system");
+                }
+                used = measure();
             }
-            let pause_ms = limit_bytes.saturating_sub(resident) / GROWTH_BYTES_PER_MS;
+            if let Some(used) = used {
+                report_memory(used);
+            }
+            let pause_ms = limit_bytes.saturating_sub(used.unwrap_or(0)) / GROWTH_BYTES_PER_MS;
             let pause_ms = pause_ms.clamp(CHECK_EVERY_MIN_MS, CHECK_EVERY_MAX_MS);
             std::thread::sleep(Duration::from_millis(pause_ms));
         }

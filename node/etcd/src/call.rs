@@ -29,7 +29,7 @@ use parking_lot::{Mutex, MutexGuard};
 use standby_interface::Limit;
 use standby_interface::budget::{Client, Registration, Reservation};
 
-use crate::memory::{Counted, Memory};
+use crate::memory::{Account, Charge, Memory};
 use crate::trace::Trace;
 
 use connection::OpenCall;
@@ -89,7 +89,7 @@ impl Call {
     /// none, and gets a new one.
     pub(crate) fn of(extensions: &http::Extensions, memory: &Memory) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| {
-            let call = Self::new(&Connection::new(memory), CallKind::Other);
+            let call = Self::new(&Arc::new(Connection::internal(memory)), CallKind::Passing);
             call.set_converted();
             call
         })
@@ -100,15 +100,24 @@ impl Call {
         self.shared.connection.source.get().is_some()
     }
 
-    /// Returns `Some` if the call must be refused because the node has too many. The caller keeps
+    /// Returns `Some` if the call must be refused for lack of memory. The caller keeps
     /// the result until it has answered the call.
-    pub(crate) fn refusal(&self) -> Option<Counted> {
+    pub(crate) fn refusal(&self) -> Option<Charge> {
         self.shared.connection.refusal(&self.shared.open)
     }
 
-    /// Whether this watch stream must end, because the keys need its memory.
-    pub(crate) fn is_excess_watch_stream(&self) -> bool {
-        self.shared.connection.has_excess_watch_streams()
+    pub(crate) fn account(&self) -> &Arc<Account> {
+        &self.shared.connection.account
+    }
+
+    /// The account that pays for the request with `extensions`.
+    pub(crate) fn account_of<'a>(
+        extensions: &'a http::Extensions,
+        memory: &'a Memory,
+    ) -> &'a Arc<Account> {
+        extensions
+            .get()
+            .map_or_else(|| memory.own_account(), Self::account)
     }
 
     /// Resolves when the connection ends its watch and keep-alive streams.
@@ -151,7 +160,7 @@ impl Call {
 
     /// Closes the connection at once, with all its calls.
     fn close_connection(&self) {
-        self.shared.connection.activity.abort(Limit::SlowClient);
+        self.account().abort.raise(Limit::SlowClient);
     }
 
     /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.

@@ -59,8 +59,9 @@ impl Gateway {
         routes::without_version(path).is_some()
     }
 
-    pub(crate) fn is_watch(path: &str) -> bool {
-        routes::without_version(path) == Some("watch")
+    /// What follows the version in one of its paths, such as `kv/put`.
+    pub(crate) fn route_of(path: &str) -> Option<&str> {
+        routes::without_version(path)
     }
 
     /// Answers a request whose path it [`serves`](Self::serves) by calling `services`.
@@ -87,7 +88,7 @@ impl Gateway {
             return Err(Status::unimplemented("Method Not Allowed"));
         }
         let permit = self.admit().await?;
-        let documents = Documents::new(body, self.limits.clone());
+        let documents = Documents::new(body, self.limits.clone(), &parts.extensions);
         let mut invalid_request = None;
         let body = if route.streams_requests {
             let invalid = Arc::clone(invalid_request.insert(Arc::default()));
@@ -211,7 +212,7 @@ impl Responses {
     ) -> Self {
         Self {
             early_status: Status::from_header_map(response.headers()),
-            messages: Messages::new(response.into_body(), None),
+            messages: Messages::new(response.into_body()),
             invalid_request,
             _permit: permit,
         }

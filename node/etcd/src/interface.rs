@@ -156,6 +156,8 @@ impl Interface for Etcd {
         let node = Node::with_auth(node_parts, self.options.request_limits(), &auth);
         node.check_root_password_file()?;
         self.node.get_or_init(|| node.clone());
+        let memory = self.view.memory().clone();
+        standby_interface::observe_memory(move |bytes| memory.record_sample(bytes));
         let follows_disk = quota == Some(Quota::HalfDisk);
         tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
         let retention = self.options.retention(parts.standalone);

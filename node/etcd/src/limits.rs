@@ -196,9 +196,6 @@ pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 pub const WATCH_FRAGMENT_BYTES: usize = (1536 + 512) << 10;
 /// Maximum number of watchers on a node, across all streams.
 pub const WATCHERS_MAX: usize = 1_000_000;
-/// Under a memory limit, the keys of all watchers may total this size times the maximum number of
-/// watchers.
-pub const WATCHER_KEY_BYTES: usize = 256;
 /// Default interval of progress notifications. Clients resume a watch from the last revision they
 /// received, which may be compacted if it is old. kubeadm configures etcd with the same value.
 pub const WATCH_PROGRESS_INTERVAL_MS: u64 = 5_000;
@@ -210,8 +207,6 @@ pub const NO_LEADER_TIMEOUT_MS: u64 = 3_000;
 
 // The client port.
 
-/// Maximum number of client connections. Others wait in the kernel's accept queue.
-pub const CLIENT_CONNECTIONS_MAX: usize = 20_000;
 /// Maximum number of TLS handshakes that wait for a CPU together with the requests.
 pub const HANDSHAKES_MAX: usize = 64;
 /// Idle time before TCP keepalive probes start. They cover connections that are not, or not yet,
@@ -230,6 +225,8 @@ pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 pub const CONGESTION_WAIT: Duration = Duration::from_secs(2);
 /// The size of such a connection's reads: about two of the smallest calls.
 pub const CONGESTION_READ_BYTES: usize = 128;
+/// Under a memory limit, a connection reads this much before its new calls and requests are charged.
+pub const UNCHARGED_READ_BYTES: usize = 32 << 10;
 /// Interval between a waiting connection's checks for the end of the congestion.
 pub const CONGESTION_POLL: Duration = Duration::from_millis(20);
 /// Interval between accepted connections while calls are being refused.
@@ -445,7 +442,7 @@ pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 pub const CALLS_PER_CONNECTION_MIN: u64 = 4;
 /// Connections read no requests while this many refused calls wait to be answered.
 pub const REFUSALS_MAX: u64 = 256;
-/// The entries of a connection's table of streams that are never taken back.
+/// The entries of a connection's table of streams that its own charge covers.
 pub const TABLE_ENTRIES_MIN: u64 = 8;
 /// A stream's waiting requests are decoded in chunks of this size.
 pub const BACKLOG_CHUNK_BYTES: usize = 4 << 10;
@@ -476,39 +473,49 @@ pub const MEMORY_BLOCK_CACHE_MAX_BYTES: u64 = 1 << 30;
 /// A memtable or a segment gets at most the limit divided by this. Several of them can be waiting
 /// to be written to disk.
 pub const MEMORY_MEMTABLE_DIVISOR: u64 = 64;
-/// Requests in flight get the limit divided by this.
-pub const MEMORY_REQUESTS_DIVISOR: u64 = 8;
-/// A request in flight exists in up to this many copies: received, decoded, logged and applied.
-pub const MEMORY_REQUEST_COPIES: u64 = 4;
+/// A write that waits for its commit is charged this many copies: its entry, and the one on its way
+/// to the disk or the state.
+pub const MEMORY_WRITE_COPIES: u64 = 2;
 /// A nested transaction may have as many comparisons and operations as the limit divided by this.
 pub const MEMORY_PER_OPERATION_BYTES: u64 = 8 << 10;
 /// The index may take what is left after the limit divided by this, and [`MEMORY_RESERVE_BYTES`].
 pub const MEMORY_RESERVE_DIVISOR: u64 = 4;
 /// See [`MEMORY_RESERVE_DIVISOR`].
 pub const MEMORY_RESERVE_BYTES: u64 = 64 << 20;
-/// Responses may take what the index leaves after this share of the reserve.
-pub const MEMORY_RESPONSES_RESERVE_DIVISOR: u64 = 2;
 /// While a compaction is about to free memory, the index may exceed its share by the limit divided
 /// by this.
 pub const MEMORY_OVERDRAFT_DIVISOR: u64 = 32;
-/// One watcher is allowed for each this much of the limit.
-pub const MEMORY_PER_WATCHER_BYTES: u64 = 4 << 10;
-/// The node allows as many concurrent calls as the limit divided by this.
+/// While the node has at most one connection for each this much of the limit, a new one counts as a
+/// small holder.
+pub const MEMORY_PER_CLIENT_BYTES: u64 = 128 << 10;
+/// A connection may have as many concurrent calls as the limit divided by this.
 pub const MEMORY_PER_CALL_BYTES: u64 = 64 << 10;
 /// Memory charged for a connection's buffers.
 pub const MEMORY_CONNECTION_BYTES: u64 = 32 << 10;
-/// Memory charged for an unused entry in a connection's table of streams, with those of its frames.
+/// The kernel's memory for a socket without data. It counts toward a cgroup, but no sample shows it.
+pub const MEMORY_SOCKET_BYTES: u64 = 4 << 10;
+/// Memory charged for an entry in a connection's table of streams, with those of its frames.
 pub const MEMORY_TABLE_ENTRY_BYTES: u64 = 2 << 10;
-/// Memory charged for a call in progress.
-pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
-/// Memory charged for an open watch stream with one watcher.
-pub const MEMORY_WATCH_STREAM_BYTES: u64 = 10 << 10;
+/// Memory charged for a call in progress, in addition to its entry.
+pub const MEMORY_CALL_BYTES: u64 = 6 << 10;
+/// Memory charged for a watch stream, in addition to its entry and its watchers.
+pub const MEMORY_WATCH_STREAM_BYTES: u64 = 8 << 10;
+/// Memory charged for a watcher, in addition to its keys.
+pub const MEMORY_WATCHER_BYTES: u64 = 1 << 10;
+/// Memory charged for a keep-alive stream, an observer or a waiter, in addition to its entry.
+pub const MEMORY_LASTING_CALL_BYTES: u64 = 12 << 10;
+/// A connection whose streams and watchers take at most this much is a small holder of them.
+pub const MEMORY_SMALL_LASTING_BYTES: u64 = 64 << 10;
+/// The same for its calls, requests and frames. One write of 1 MiB fits.
+pub const MEMORY_SMALL_PASSING_BYTES: u64 = 5 << 19;
+/// Interval between the reclaimer's passes under pressure.
+pub const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a connection may stall, or take to leave, when others need its memory.
+pub const RECLAIM_GRACE: Duration = Duration::from_secs(1);
 /// Unwritten frames get the limit divided by this.
 pub const MEMORY_FRAMES_DIVISOR: u64 = 32;
-/// Requests up to this size may exceed the share of requests by a quarter.
-pub const MEMORY_UNRESERVED_BYTES: u64 = 64 << 10;
-/// A request up to this size is never refused for memory.
-pub const MEMORY_TINY_REQUEST_BYTES: u64 = 2 << 10;
+/// A request that is charged up to this much is never refused for memory.
+pub const MEMORY_TINY_REQUEST_BYTES: u64 = MEMORY_WRITE_COPIES * (2 << 10);
 /// A write's response, or a revision's events, may take this much even if no memory is free. It
 /// covers two copies of a value of the default maximum size, and of its previous version.
 pub const MEMORY_PER_WRITE_BYTES: u64 = 8 << 20;

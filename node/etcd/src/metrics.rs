@@ -85,8 +85,23 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
     )?;
     gauge(
         "standby_etcd_client_memory_bytes",
-        "Memory that is charged for connections, calls, requests and unwritten frames.",
+        "Memory that is charged for connections, calls, watchers, requests and unwritten frames.",
         |node| node.view().memory().client_bytes(),
+    )?;
+    gauge(
+        "standby_etcd_memory_used_bytes",
+        "Memory that counts toward the limit; 0 without a limit.",
+        |node| node.view().memory().used_bytes(),
+    )?;
+    gauge(
+        "standby_etcd_memory_threshold_bytes",
+        "Used memory at which the node begins to limit clients; 0 without a limit.",
+        |node| node.view().memory().threshold_bytes(),
+    )?;
+    gauge(
+        "standby_etcd_memory_pressure",
+        "The level of memory pressure, from 0 (none) to 4 (critical).",
+        |node| node.view().memory().pressure() as u64,
     )?;
     // etcd's alerts divide by the quota, so 0 cannot stand for none.
     let node = node.clone();

@@ -6,6 +6,7 @@
 mod auth;
 mod authority;
 mod boxed;
+mod closing;
 mod coalesce;
 mod concurrency;
 mod connections;

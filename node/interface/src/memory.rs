@@ -1,6 +1,8 @@
-//! Finds the process's memory limit.
+//! Finds the process's memory limit, and passes on measurements of its use.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
 
 /// cgroup v1 reports the absence of a limit as a number near `i64::MAX`.
 const UNLIMITED_BYTES: u64 = 1 << 60;
@@ -33,6 +35,62 @@ fn cgroup_limit(root: &Path, membership: &str) -> Option<u64> {
     };
     let limit = membership.lines().filter_map(lowest).min();
     limit.filter(|bytes| *bytes < UNLIMITED_BYTES)
+}
+
+/// The kernel's buffers for this process's sockets, where they count toward its limit.
+#[derive(Debug)]
+pub struct SocketMemory {
+    statistics: PathBuf,
+}
+
+impl SocketMemory {
+    /// Returns `None` unless the process's own cgroup v2 has a limit. Version 1 accounts for sockets
+    /// separately, and a cgroup without a limit may have many other processes.
+    #[must_use]
+    pub fn of_process() -> Option<Self> {
+        let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
+        Self::find(Path::new("/sys/fs/cgroup"), &membership)
+    }
+
+    fn find(root: &Path, membership: &str) -> Option<Self> {
+        let path = membership
+            .lines()
+            .find_map(|line| line.strip_prefix("0::/"))?;
+        let mut groups = [root.join(path), root.to_owned()].into_iter();
+        let group = groups.find(|group| group.exists())?;
+        let limit = std::fs::read_to_string(group.join("memory.max")).ok()?;
+        (limit.trim() != "max").then(|| Self {
+            statistics: group.join("memory.stat"),
+        })
+    }
+
+    /// Their current size.
+    #[must_use]
+    pub fn bytes(&self) -> Option<u64> {
+        let statistics = std::fs::read_to_string(&self.statistics).ok()?;
+        statistics
+            .lines()
+            .find_map(|line| line.strip_prefix("sock "))?
+            .parse()
+            .ok()
+    }
+}
+
+type Observer = Box<dyn Fn(u64) + Send>;
+
+/// The binary measures, because it chooses the allocator. The interface that reacts starts later.
+static OBSERVER: Mutex<Option<Observer>> = Mutex::new(None);
+
+/// Calls `observer` with each later measurement, in place of any earlier observer.
+pub fn observe_memory(observer: impl Fn(u64) + Send + 'static) {
+    *OBSERVER.lock() = Some(Box::new(observer));
+}
+
+/// Reports how many bytes the process uses that the kernel cannot reclaim.
+pub fn report_memory(bytes: u64) {
+    if let Some(observer) = &*OBSERVER.lock() {
+        observer(bytes);
+    }
 }
 
 #[cfg(test)]

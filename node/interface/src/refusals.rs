@@ -8,7 +8,7 @@ use prometheus::{IntCounterVec, Opts, Registry};
 use crate::LogLimit;
 use crate::limits::LOG_WINDOW_LINES;
 
-/// A limit at which a client is refused or disconnected.
+/// A limit at which a client is delayed, refused or disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     /// The number of client connections.
@@ -41,10 +41,14 @@ pub enum Limit {
     Passwords,
     /// The number of snapshots, hashes, defragmentations and alarms.
     Maintenance,
+    /// The memory for bursts, beyond which calls wait in their sockets.
+    Throttle,
+    /// The memory of the whole node, which the connections that hold the most give back.
+    LargestHolder,
 }
 
 static REFUSALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
-    let help = "Calls and connections that were refused or ended, by limit.";
+    let help = "Calls and connections that were delayed, refused or ended, by limit.";
     let options = Opts::new("standby_node_refusals_total", help);
     IntCounterVec::new(options, &["limit"]).expect("the names are valid")
 });
@@ -53,7 +57,7 @@ static LOG_LIMITS: [LogLimit; Limit::ALL.len()] =
 
 impl Limit {
     /// Every limit, in the order of their declaration.
-    const ALL: [Self; 15] = [
+    const ALL: [Self; 17] = [
         Self::Connections,
         Self::Handshake,
         Self::Calls,
@@ -69,6 +73,8 @@ impl Limit {
         Self::Space,
         Self::Passwords,
         Self::Maintenance,
+        Self::Throttle,
+        Self::LargestHolder,
     ];
 
     /// Its name in the metric and in the log.
@@ -90,12 +96,14 @@ impl Limit {
             Self::Space => "space",
             Self::Passwords => "passwords",
             Self::Maintenance => "maintenance",
+            Self::Throttle => "throttle",
+            Self::LargestHolder => "largest_holder",
         }
     }
 
     const fn message(self) -> &'static str {
         match self {
-            Self::Connections => "too many client connections",
+            Self::Connections => "too many client connections for the memory limit or the maximum",
             Self::Handshake => {
                 "a TLS handshake timed out; the client or the node may be short of CPU"
             }
@@ -103,7 +111,7 @@ impl Limit {
                 "too many concurrent calls; raise the memory limit, or --max-concurrent-streams if it is set"
             }
             Self::StreamTables => {
-                "closed a connection that kept the memory of its bursts after a GOAWAY; raise the memory limit"
+                "memory is short, so a connection that keeps that of its bursts must reconnect; raise the memory limit"
             }
             Self::WatchStreams => {
                 "too many watch streams; raise the memory limit, or share streams among watches"
@@ -123,6 +131,12 @@ impl Limit {
             }
             Self::Space => "the disk, the quota or the memory for keys is full",
             Self::Passwords => "too many passwords wait to be verified; reuse tokens, or add CPUs",
+            Self::Throttle => {
+                "memory is short, so calls wait in their sockets; raise the memory limit"
+            }
+            Self::LargestHolder => {
+                "memory is exhausted; closing a connection that holds the most; raise the memory limit"
+            }
             Self::Maintenance => {
                 "too many snapshots, hashes, defragmentations or alarms at once; retry later"
             }

@@ -56,6 +56,12 @@ struct Candidate {
     eviction: CancellationToken,
 }
 
+enum Eviction {
+    Done,
+    /// The next connection is still too young.
+    PossibleIn(Duration),
+}
+
 impl Slots {
     /// Creates `capacity` slots.
     #[must_use]
@@ -92,11 +98,21 @@ impl Slots {
             if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 return Some(self.register(source, permit));
             }
-            let retry_after = self.unidentified.lock().evict_one()?;
+            let retry_after = match self.unidentified.lock().evict_one()? {
+                Eviction::Done => EVICTION_AGE_MIN,
+                Eviction::PossibleIn(remaining) => remaining,
+            };
             if let Some(permit) = self.wait_for_permit(retry_after).await {
                 return Some(self.register(source, permit));
             }
         }
+    }
+
+    /// Evicts a connection although slots may be free, because something else is short. Returns whether
+    /// any could be evicted.
+    #[must_use]
+    pub fn evict_unidentified(&self) -> bool {
+        matches!(self.unidentified.lock().evict_one(), Some(Eviction::Done))
     }
 
     async fn wait_for_permit(&self, limit: Duration) -> Option<OwnedSemaphorePermit> {
@@ -170,9 +186,8 @@ impl Unidentified {
         }
     }
 
-    /// Evicts the next connection if it is old enough. Returns how long to wait for a free slot
-    /// before calling this again, or `None` if no connection may be evicted.
-    fn evict_one(&mut self) -> Option<Duration> {
+    /// Evicts the next connection if it is old enough. Returns `None` if none may be evicted.
+    fn evict_one(&mut self) -> Option<Eviction> {
         // The source with the most connections goes first. In a tie, the oldest connection decides.
         let rank = |of_source: &BTreeMap<u64, Candidate>| {
             (of_source.len(), Reverse(of_source.keys().next().copied()))
@@ -182,11 +197,11 @@ impl Unidentified {
         let (&serial, oldest) = of_source.first_key_value()?;
         let remaining = EVICTION_AGE_MIN.saturating_sub(oldest.idle_since.elapsed());
         if !remaining.is_zero() {
-            return Some(remaining);
+            return Some(Eviction::PossibleIn(remaining));
         }
         oldest.eviction.cancel();
         self.remove(source, serial);
-        Some(EVICTION_AGE_MIN)
+        Some(Eviction::Done)
     }
 }
 

@@ -1,89 +1,112 @@
-//! What the calls of one connection share, and the limits on their number.
+//! What the calls of one connection share, and what they are charged.
 //!
-//! Watch streams are counted apart from other calls. They stay open for days, and would otherwise
-//! use up the calls that puts and reads need.
+//! The HTTP/2 library never shrinks a connection's table of streams. So a connection is charged an
+//! entry for each call at its peak, and only closing it frees them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 
+use parking_lot::Mutex;
 use standby_diagnosis::top::Source;
 use standby_interface::budget::Client;
-use standby_interface::{Limit, Slot, rate_limited};
+use standby_interface::{Limit, Slot};
 use tokio_util::sync::CancellationToken;
 
-use crate::limits::{CALLS_PER_CONNECTION_MIN, RECONNECT_GRACE, TABLE_ENTRIES_MIN};
-use crate::memory::{Activity, Counted, Memory};
+use crate::limits::{
+    MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, MEMORY_LASTING_CALL_BYTES,
+    MEMORY_TABLE_ENTRY_BYTES, MEMORY_WATCH_STREAM_BYTES, RECONNECT_GRACE, TABLE_ENTRIES_MIN,
+};
+use crate::memory::{Account, Charge, Memory, Purpose, Reclaimable};
 
-/// The limit that a call counts toward.
+/// How long a call may stay open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallKind {
     WatchStream,
-    Other,
+    /// A keep-alive stream, an observer, or a waiter for a lock or an election.
+    Lasting,
+    /// A call that ends by itself.
+    Passing,
 }
 
 impl CallKind {
     pub(crate) const fn limit(self) -> Limit {
         match self {
             Self::WatchStream => Limit::WatchStreams,
-            Self::Other => Limit::Calls,
+            Self::Lasting | Self::Passing => Limit::Calls,
         }
     }
 }
 
-/// One client connection.
+/// One client connection, or the stand-in for one in a call that the node makes itself.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(super) memory: Memory,
     pub(super) client: Client,
-    pub(crate) activity: Arc<Activity>,
+    pub(crate) account: Arc<Account>,
     /// Identifies the client in traces. It is unset for the node's own calls.
     pub(crate) source: OnceLock<Arc<Source>>,
     /// Set for HTTP/1.1, whose connections may lose their slot between two calls.
     pub(crate) evictable_slot: OnceLock<Weak<Slot>>,
     /// Canceled to end the watch and keep-alive streams, including later ones.
     pub(super) streams_closing: CancellationToken,
-    /// The most calls, including watch streams, that were open at once.
-    peak_calls: AtomicU64,
-    _counted: Counted,
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.memory.remove_table(&self.activity);
-    }
+    /// The most entries that the table of streams has had in use.
+    peak_entries: AtomicU64,
+    /// A refused call ends at once, but keeps its entry until its answer is written.
+    unflushed_refusals: AtomicU64,
+    table: Mutex<Charge>,
+    buffers: Charge,
+    _reclaimable: Option<Reclaimable>,
 }
 
 /// Counts an open call until this is dropped.
 pub(super) struct OpenCall {
     kind: CallKind,
     connection: Arc<Connection>,
-    _on_node: Counted,
+    charge: Charge,
 }
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        let connection = &self.connection;
-        let activity = &connection.activity;
-        match self.kind {
-            CallKind::WatchStream => connection.add_watch_streams(-1),
-            CallKind::Other => _ = activity.other_calls.fetch_sub(1, Ordering::Relaxed),
+        let account = &self.connection.account;
+        account.calls.fetch_sub(1, Relaxed);
+        if self.kind == CallKind::WatchStream {
+            account.watch_streams.fetch_sub(1, Relaxed);
         }
-        connection.update_slot();
+        self.connection.update_slot();
     }
 }
 
 impl Connection {
-    pub(crate) fn new(memory: &Memory) -> Arc<Self> {
+    /// A connection that was just accepted.
+    pub(crate) fn of_client(memory: &Memory) -> Arc<Self> {
+        let mut connection = Self::internal(memory);
+        connection.buffers.resize(MEMORY_CONNECTION_BYTES);
         Arc::new(Self {
+            _reclaimable: Some(memory.make_reclaimable(&connection.account)),
+            ..connection
+        })
+    }
+
+    pub(super) fn internal(memory: &Memory) -> Self {
+        let account = memory.open_account();
+        Self {
             memory: memory.clone(),
             client: memory.budget().client(),
-            activity: Arc::default(),
             source: OnceLock::new(),
             evictable_slot: OnceLock::new(),
             streams_closing: CancellationToken::new(),
-            peak_calls: AtomicU64::new(0),
-            _counted: memory.count_connection(),
-        })
+            peak_entries: AtomicU64::new(0),
+            unflushed_refusals: AtomicU64::new(0),
+            table: Mutex::new(account.charge(Purpose::Table, 0)),
+            buffers: account.charge(Purpose::Connection, 0),
+            _reclaimable: None,
+            account,
+        }
+    }
+
+    /// Whether the node has the memory to start serving this connection.
+    pub(crate) fn fits(&self) -> bool {
+        self.buffers.fits()
     }
 
     /// Ends the watch and keep-alive streams with a status after which clients resume them. Resolves
@@ -91,44 +114,20 @@ impl Connection {
     /// arrive.
     pub(crate) async fn drain(&self) {
         self.streams_closing.cancel();
+        let account = &self.account;
+        let has_calls = || account.calls.load(Relaxed) > account.watch_streams.load(Relaxed);
         loop {
-            let had_calls = self.other_calls() > 0;
+            let was_busy = has_calls();
             tokio::time::sleep(RECONNECT_GRACE).await;
-            if !had_calls && self.other_calls() == 0 {
+            if !was_busy && !has_calls() {
                 return;
             }
         }
     }
 
-    /// Whether the connection has more watch streams than it may keep now.
-    pub(super) fn has_excess_watch_streams(&self) -> bool {
-        let streams = self.activity.watch_streams.load(Ordering::Relaxed);
-        let Some(keeps) = self.memory.watch_streams_cap().filter(|cap| streams > *cap) else {
-            return false;
-        };
-        let peer = self.source.get().map(|source| source.peer());
-        rate_limited!(per peer, tracing::warn!(
-            limit = Limit::WatchStreams.label(),
-            peer,
-            streams,
-            keeps,
-            "the keys need memory; closing watch streams of a connection that holds the most"
-        ));
-        true
-    }
-
-    fn add_watch_streams(&self, change: i64) {
-        self.memory
-            .add_watch_streams(&self.activity.watch_streams, change);
-    }
-
-    pub(super) fn other_calls(&self) -> u64 {
-        self.activity.other_calls.load(Ordering::Relaxed)
-    }
-
     fn update_slot(&self) {
         match self.evictable_slot.get().and_then(Weak::upgrade) {
-            Some(slot) if self.activity.open_calls() == 0 => slot.set_idle(),
+            Some(slot) if self.account.calls.load(Relaxed) == 0 => slot.set_idle(),
             Some(slot) => slot.identify(),
             None => {}
         }
@@ -137,51 +136,49 @@ impl Connection {
     /// Whether the connection must stop reading until the node has answered its refused calls. A
     /// connection that has made calls, but never more than a few at once, is exempt.
     pub(super) fn must_yield(&self) -> bool {
-        let peak_calls = self.peak_calls.load(Ordering::Relaxed);
-        let is_exempt = (1..=TABLE_ENTRIES_MIN).contains(&peak_calls);
+        let is_exempt = (1..=TABLE_ENTRIES_MIN).contains(&self.peak_entries.load(Relaxed));
         self.memory.has_too_many_refusals() && !is_exempt
     }
 
+    /// Notes that the socket has taken all that was written to it.
+    pub(super) fn flushed(&self) {
+        self.unflushed_refusals.store(0, Relaxed);
+    }
+
     pub(super) fn count_call(self: &Arc<Self>, kind: CallKind) -> OpenCall {
-        let on_node = match kind {
+        let account = &self.account;
+        let calls = account.calls.fetch_add(1, Relaxed) + 1;
+        let charge = match kind {
             CallKind::WatchStream => {
-                self.add_watch_streams(1);
-                self.memory.count_watch_stream()
+                account.watch_streams.fetch_add(1, Relaxed);
+                account.charge(Purpose::Stream, MEMORY_WATCH_STREAM_BYTES)
             }
-            CallKind::Other => {
-                self.activity.other_calls.fetch_add(1, Ordering::Relaxed);
-                self.memory.count_call()
-            }
+            CallKind::Lasting => account.charge(Purpose::Stream, MEMORY_LASTING_CALL_BYTES),
+            CallKind::Passing => account.charge(Purpose::Call, MEMORY_CALL_BYTES),
         };
         self.update_slot();
-        let calls = self.activity.open_calls();
-        let previous_peak = self.peak_calls.fetch_max(calls, Ordering::Relaxed);
-        if calls > previous_peak.max(TABLE_ENTRIES_MIN) {
-            self.memory.add_table_entry(&self.activity);
+        let entries = calls.max(self.unflushed_refusals.load(Relaxed));
+        if entries
+            > self
+                .peak_entries
+                .fetch_max(entries, Relaxed)
+                .max(TABLE_ENTRIES_MIN)
+        {
+            self.table
+                .lock()
+                .resize((entries - TABLE_ENTRIES_MIN) * MEMORY_TABLE_ENTRY_BYTES);
         }
         OpenCall {
             kind,
             connection: Arc::clone(self),
-            _on_node: on_node,
+            charge,
         }
     }
 
-    /// Counts a refusal if the node has too many calls to accept `call`. Every connection may have
-    /// a few calls, however many the node has.
-    pub(super) fn refusal(&self, call: &OpenCall) -> Option<Counted> {
-        let is_excess = match call.kind {
-            CallKind::WatchStream => {
-                self.activity.open_calls() > CALLS_PER_CONNECTION_MIN
-                    && self.memory.refuses_watch_stream()
-            }
-            CallKind::Other => {
-                let calls = self.other_calls();
-                calls > CALLS_PER_CONNECTION_MIN && self.memory.refuses_call(calls)
-            }
-        };
-        is_excess.then(|| {
-            self.activity.was_refused.store(true, Ordering::Relaxed);
-            self.memory.add_table_entry(&self.activity);
+    /// Counts a refusal if the node lacks the memory for `call`.
+    pub(super) fn refusal(&self, call: &OpenCall) -> Option<Charge> {
+        (!call.charge.fits()).then(|| {
+            self.unflushed_refusals.fetch_add(1, Relaxed);
             self.memory.count_refusal()
         })
     }

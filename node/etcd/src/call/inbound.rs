@@ -15,12 +15,12 @@ use tonic::body::Body;
 
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
-use crate::memory::{Memory, RequestMemory};
+use crate::memory::Charge;
 
 /// The part of a request stream that has arrived, and that the service has not read.
 struct Backlog {
     bytes: BytesMut,
-    memory: RequestMemory,
+    memory: Charge,
     /// How the stream ended, once it has.
     end: Option<Result<(), Status>>,
 }
@@ -31,11 +31,11 @@ struct Inbox {
     changed: Notify,
 }
 
-/// Reads `body` as it arrives, and charges it to the memory for requests. The stream fails if that
-/// is full. A client that sends without reading would otherwise leave a whole HTTP/2 window of
+/// Reads `body` as it arrives, and charges it to `memory`. The stream fails if it does
+/// not fit. A client that sends without reading would otherwise leave a whole HTTP/2 window of
 /// uncounted requests on each of its streams.
-pub(crate) fn read_ahead(body: Body, memory: &Memory) -> Body {
-    let Some(memory) = memory.request() else {
+pub(crate) fn read_ahead(body: Body, memory: Option<Charge>) -> Body {
+    let Some(memory) = memory else {
         return body;
     };
     let inbox = Arc::new(Inbox {
@@ -95,14 +95,14 @@ impl Backlog {
         if self.bytes.len() > BACKLOG_CHUNK_BYTES {
             return self.bytes.split_to(BACKLOG_CHUNK_BYTES).freeze();
         }
-        self.memory.clear();
+        self.memory.resize(0);
         std::mem::take(&mut self.bytes).freeze()
     }
 
     fn push(&mut self, data: &[u8]) -> Result<(), Status> {
         let needed = (self.bytes.len() + data.len()) as u64;
         if !self.memory.grow(needed.saturating_sub(self.memory.bytes())) {
-            self.memory.clear();
+            self.memory.resize(0);
             self.bytes = BytesMut::new();
             return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
         }

@@ -18,7 +18,7 @@ use super::sending::{Sending, Step};
 use super::{Call, Reload};
 use crate::blocking::run_blocking;
 use crate::limits::FRAME_SLACK_BYTES;
-use crate::memory::Counted;
+use crate::memory::{Charge, Purpose};
 
 /// What a body yields: a frame, an error, or `None` at its end.
 type Polled = Option<Result<Frame<Bytes>, Status>>;
@@ -108,7 +108,7 @@ impl Outbound {
         let is_reserved = sending.has_large_frames() && self.keeps_chunks_whole;
         let counted = if is_reserved { 0 } else { bytes.len() };
         Frame::data(Bytes::from_owner(InFlight {
-            _counted: self.call.memory().count_frame(counted),
+            _charge: self.call.account().charge(Purpose::Frame, counted as u64),
             call: self.call.clone(),
             bytes,
         }))
@@ -184,7 +184,7 @@ impl hyper::body::Body for Outbound {
 struct InFlight {
     bytes: Bytes,
     call: Call,
-    _counted: Counted,
+    _charge: Charge,
 }
 
 impl AsRef<[u8]> for InFlight {

@@ -12,15 +12,17 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, ReadBuf};
+use standby_interface::Limit;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Connection;
 use crate::limits::{
     CALLS_PER_CONNECTION_MIN, CONGESTION_POLL, CONGESTION_READ_BYTES, CONGESTION_WAIT,
+    UNCHARGED_READ_BYTES,
 };
 
-/// The reading half of a connection's socket.
+/// A connection's socket.
 pub(crate) struct Throttled<R> {
     socket: R,
     connection: Arc<Connection>,
@@ -28,6 +30,8 @@ pub(crate) struct Throttled<R> {
     /// Set after a read from a backlog. Its calls are counted only once the task has yielded, and never
     /// if the next read finds the connection closed.
     has_uncounted_calls: bool,
+    /// What was read since the task last yielded.
+    uncharged_bytes: usize,
 }
 
 enum State {
@@ -48,12 +52,17 @@ impl<R> Throttled<R> {
             connection: Arc::clone(connection),
             state: State::Free,
             has_uncounted_calls: false,
+            uncharged_bytes: 0,
         }
     }
 
     /// Waits until the connection may read from a congested node's socket, and returns how much.
     fn poll_allowance(&mut self, context: &mut Context<'_>) -> Poll<usize> {
         let connection = &self.connection;
+        if matches!(self.state, State::Free) {
+            let source = connection.source.get();
+            Limit::Throttle.record(source.and_then(|source| source.peer().parse().ok()));
+        }
         loop {
             match &mut self.state {
                 // Many connections can time out together, each with a burst that it has not shown yet.
@@ -61,7 +70,7 @@ impl<R> Throttled<R> {
                     return yield_task(context);
                 }
                 State::TimedOut => return Poll::Ready(usize::MAX),
-                _ if connection.other_calls() < CALLS_PER_CONNECTION_MIN => {
+                _ if connection.account.passing_calls() < CALLS_PER_CONNECTION_MIN => {
                     self.state = State::Slowed;
                     return Poll::Ready(CONGESTION_READ_BYTES);
                 }
@@ -95,6 +104,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if std::mem::take(&mut self.has_uncounted_calls) || self.connection.must_yield() {
+            self.uncharged_bytes = 0;
             return yield_task(context);
         }
         if self.connection.memory.is_congested() {
@@ -106,6 +116,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
             self.has_uncounted_calls = true;
             return Poll::Ready(Ok(()));
         }
+        let filled = buffer.filled().len();
         let read = Pin::new(&mut self.socket).poll_read(context, buffer);
         self.has_uncounted_calls = read.is_ready() && !matches!(self.state, State::Free);
         self.state = if self.has_uncounted_calls {
@@ -113,7 +124,44 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
         } else {
             State::Free
         };
+        if read.is_pending() {
+            self.uncharged_bytes = 0;
+        } else if self.connection.memory.limit().is_some() {
+            self.uncharged_bytes += buffer.filled().len() - filled;
+            self.has_uncounted_calls |= self.uncharged_bytes >= UNCHARGED_READ_BYTES;
+        }
         read
+    }
+}
+
+impl<W: AsyncWrite + Unpin> AsyncWrite for Throttled<W> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(context, data)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        data: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(context, data)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.socket).poll_flush(context);
+        flushed.map_ok(|()| self.connection.flushed())
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(context)
     }
 }
 

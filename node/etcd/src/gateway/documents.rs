@@ -1,5 +1,6 @@
 //! Splits a request's body into JSON values while it arrives, within the size and memory limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -12,6 +13,7 @@ use tonic::body::Body;
 use super::scanner::Scanner;
 use crate::error::EtcdError;
 use crate::limits::{GATEWAY_DISCARD_MS, GATEWAY_JSON_FACTOR};
+use crate::memory::Account;
 use crate::server::MessageLimits;
 
 /// The JSON values of a body.
@@ -21,13 +23,15 @@ pub(super) struct Documents {
     /// Received, but not scanned yet.
     rest: Bytes,
     limits: MessageLimits,
+    account: Arc<Account>,
 }
 
 impl Documents {
-    pub(super) fn new(body: Body, limits: MessageLimits) -> Self {
+    pub(super) fn new(body: Body, limits: MessageLimits, extensions: &http::Extensions) -> Self {
         Self {
             body: Some(body),
             rest: Bytes::new(),
+            account: Arc::clone(limits.account(extensions)),
             limits,
         }
     }
@@ -36,7 +40,7 @@ impl Documents {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let mut scanner = Scanner::default();
         let mut joined = Vec::new();
-        let mut memory = self.limits.memory().request();
+        let mut memory = self.account.request();
         loop {
             if joined.is_empty() {
                 let spaces = self

@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 
 use crate::limits::{COALESCED_WRITE_BYTES, FULL_FRAME_BYTES};
-use crate::memory::{Counted, Memory};
+use crate::memory::{Charge, Memory};
 
 /// A connection's writer that joins large writes.
 pub(super) struct Coalescing<W> {
@@ -30,7 +30,7 @@ struct Buffer {
     bytes: Vec<u8>,
     /// How many of them the writer has taken.
     written: usize,
-    _counted: Counted,
+    _counted: Charge,
 }
 
 impl<W: AsyncWrite + Unpin> Coalescing<W> {

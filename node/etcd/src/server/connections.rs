@@ -1,4 +1,4 @@
-//! Signals connections and streams to close. They do the closing themselves.
+//! Signals connections to close. They do the closing themselves.
 
 use std::sync::Arc;
 
@@ -24,13 +24,6 @@ pub(super) struct Generation {
 }
 
 impl CloseSignals {
-    /// Returns a token that is canceled when the current connections start closing. Long-lived
-    /// streams must end on it.
-    #[must_use]
-    pub fn closing(&self) -> CancellationToken {
-        self.current.lock().closing.clone()
-    }
-
     /// Whether any client is connected.
     #[must_use]
     pub fn has_connections(&self) -> bool {

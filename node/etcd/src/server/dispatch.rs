@@ -14,7 +14,7 @@ use super::auth::AuthHandler;
 use super::boxed::ResponseFuture;
 use super::concurrency::ConcurrencyServices;
 use super::diagnosis::DiagnosisHandler;
-use super::request_size::MessageLimits;
+use super::request_size::{Limited, MessageLimits};
 use super::switchover::SwitchoverProxy;
 use super::watch::WatchHandler;
 use crate::call::read_ahead;
@@ -152,24 +152,34 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C,
             .get(1..)
             .and_then(|path| path.split_once('/'))
             .map(|(name, _)| name);
-        let counted = |body| read_ahead(body, servers.limits.memory());
+        let charge =
+            |request: &Request<Body>| servers.limits.account(request.extensions()).request();
+        let streamed = |request: Request<Body>| {
+            let memory = charge(&request);
+            request.map(|body| read_ahead(body, memory))
+        };
+        let single = |request: Request<Body>| {
+            let memory = charge(&request);
+            request.map(|body| Body::new(Limited::by_memory(body, memory)))
+        };
         match service {
             Some("etcdserverpb.KV") => {
                 let is_txn = path.ends_with("/Txn");
-                let request = request.map(|body| servers.limits.apply(body, is_txn));
+                let memory = charge(&request);
+                let request = request.map(|body| servers.limits.apply(body, memory, is_txn));
                 servers.kv.clone().call(request)
             }
-            Some("etcdserverpb.Watch") => (servers.watch.0)(request.map(counted)),
+            Some("etcdserverpb.Watch") => (servers.watch.0)(streamed(request)),
             Some("etcdserverpb.Lease") if path.ends_with("/LeaseKeepAlive") => {
-                servers.lease.clone().call(request.map(counted))
+                servers.lease.clone().call(streamed(request))
             }
-            Some("etcdserverpb.Lease") => servers.lease.clone().call(request),
-            Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(request),
-            Some("etcdserverpb.Cluster") => servers.cluster.clone().call(request),
-            Some("v3lockpb.Lock") => (servers.concurrency.lock)(request),
-            Some("v3electionpb.Election") => (servers.concurrency.election)(request),
-            Some("grpc.health.v1.Health") => servers.health.clone().call(request),
-            Some("etcdserverpb.Auth") => (servers.auth.0)(request),
+            Some("etcdserverpb.Lease") => servers.lease.clone().call(single(request)),
+            Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(single(request)),
+            Some("etcdserverpb.Cluster") => servers.cluster.clone().call(single(request)),
+            Some("v3lockpb.Lock") => (servers.concurrency.lock)(single(request)),
+            Some("v3electionpb.Election") => (servers.concurrency.election)(single(request)),
+            Some("grpc.health.v1.Health") => servers.health.clone().call(single(request)),
+            Some("etcdserverpb.Auth") => (servers.auth.0)(single(request)),
             Some("standby") => (servers.diagnosis.0)(request),
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");

@@ -64,21 +64,19 @@ pub struct EtcdServer<R> {
     diagnosis: DiagnosisHandler,
     options: ServerOptions,
     connections: ClientServer,
-    close_signals: CloseSignals,
 }
 
 impl<R: Replication<Outcome>> EtcdServer<R> {
     /// Creates the server for `node`. `hub` must be the event sink of the same state.
     #[must_use]
     pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
-        let close_signals = CloseSignals::default();
         let mut connections = ClientServer::new(
-            close_signals.clone(),
+            CloseSignals::default(),
             node.view().memory().clone(),
             options.max_concurrent_streams,
         );
-        connections.departures = options.departures.clone();
-        connections.bypasses = options.bypasses.clone();
+        connections.signals.departures = options.departures.clone();
+        connections.signals.bypasses = options.bypasses.clone();
         let diagnosis = DiagnosisService::new(node.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),
@@ -87,7 +85,6 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             hub,
             options,
             connections,
-            close_signals,
         }
     }
 
@@ -135,6 +132,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let mut background = JoinSet::new();
         background.spawn(node.clone().run_leases());
         background.spawn(node.clone().run_auth());
+        background.spawn(memory.clone().run_reclaimer());
 
         let role = node.replication().role();
         let (health, follow_role) = grpc_health(role.clone());
@@ -148,14 +146,14 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             let node = node.with_forwarding(forwarding);
             let (health, follow_role) = grpc_health(role.clone());
             background.spawn(follow_role);
-            let services = self.services(&node, &port.close_signals, &limits);
+            let services = self.services(&node, &limits);
             let http = http.with_health(health_checks(&node, role));
             let dispatch = Dispatch::new(services, health, http, SwitchoverProxy::default());
             ha = Some((port, node, dispatch));
         }
         let proxy = options.proxy.clone();
         let client_node = node.with_switchover(Arc::new(move || proxy.is_active()));
-        let services = self.services(&client_node, &self.close_signals, &limits);
+        let services = self.services(&client_node, &limits);
         let dispatch = Dispatch::new(services, health, http, options.proxy.clone());
         let measured = Measured::new(dispatch, &options.registry)?;
         let front = |services, traffic| Front {
@@ -197,12 +195,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         self.connections.close_all().await;
     }
 
-    fn services(
-        &self,
-        node: &Node<R>,
-        close_signals: &CloseSignals,
-        limits: &MessageLimits,
-    ) -> Services<R> {
+    fn services(&self, node: &Node<R>, limits: &MessageLimits) -> Services<R> {
         let headers = node.clone();
         let header: HeaderSource = Arc::new(move || headers.header(0));
         let service = WatchService::new(
@@ -211,7 +204,6 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             header,
             Arc::clone(node.guard()),
             node.replication().role(),
-            close_signals.clone(),
             self.options.watch_progress_interval_ms,
         );
         GrpcServices {

@@ -2,6 +2,7 @@
 //! size and memory limits count their real size.
 
 use std::io::{Read as _, Write as _};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -20,6 +21,7 @@ use super::messages::{self, Item, Messages};
 use super::{Handler, MessageLimits};
 use crate::codec::PREFIX_BYTES;
 use crate::limits::{GZIP_INLINE_BYTES, GZIP_MIN_BYTES};
+use crate::memory::Account;
 
 const ENCODING: &str = "grpc-encoding";
 const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
@@ -46,7 +48,8 @@ pub(super) async fn call(
             .to_str()
             .is_ok_and(|encodings| encodings.contains(GZIP))
     });
-    let request = request.map(|body| decompressed(body, limits));
+    let account = Arc::clone(limits.account(request.extensions()));
+    let request = request.map(|body| decompressed(body, limits, account));
     let Ok(mut response) = services.call(request).await;
     let headers = response.headers_mut();
     if !accepts_gzip || headers.contains_key(Status::GRPC_STATUS) {
@@ -56,9 +59,9 @@ pub(super) async fn call(
     response.map(compressed)
 }
 
-fn decompressed(body: Body, limits: MessageLimits) -> Body {
+fn decompressed(body: Body, limits: MessageLimits, account: Arc<Account>) -> Body {
     let max_bytes = limits.message_bytes();
-    let messages = Messages::new(body, Some(limits));
+    let messages = Messages::of_client(body, limits, account);
     let frames = stream::try_unfold(messages, move |mut messages| async move {
         let message = match messages.next().await? {
             Some(Item::Message {
@@ -74,7 +77,7 @@ fn decompressed(body: Body, limits: MessageLimits) -> Body {
 }
 
 fn compressed(body: Body) -> Body {
-    let frames = stream::try_unfold(Messages::new(body, None), |mut messages| async move {
+    let frames = stream::try_unfold(Messages::new(body), |mut messages| async move {
         let frame = match messages.next().await? {
             Some(Item::Message { bytes, .. }) => Frame::data(match bytes.len() {
                 ..GZIP_MIN_BYTES => unchanged(&bytes)?,

@@ -58,12 +58,12 @@ impl HaPort {
         fallback.get_or_init(|| Fallback {
             service: service.clone(),
             role: node.replication().role(),
-            bypasses: client_port.bypasses.clone(),
+            bypasses: client_port.signals.bypasses.clone(),
             close_signals: self.close_signals.clone(),
         });
         let connections = client_port.sibling(self.close_signals.clone());
         let mut member_connections = client_port.sibling(self.close_signals);
-        member_connections.serves_member_ports = true;
+        member_connections.signals.serves_member_ports = true;
         let mut serving = Vec::new();
         for port in &self.member_ports {
             let endpoint = listen("--member-listen", port)?;
@@ -75,8 +75,12 @@ impl HaPort {
         let role = node.replication().role();
         let members = move || node.replication().status().members;
         let stable_for = Duration::from_millis(HA_REBALANCE_AFTER_MS) + self.service_delay;
-        let rebalancing =
-            rebalance_when_stable(role, stable_for, members, connections.rebalance.clone());
+        let rebalancing = rebalance_when_stable(
+            role,
+            stable_for,
+            members,
+            connections.signals.rebalance.clone(),
+        );
         let _rebalancing = AbortOnDropHandle::new(tokio::spawn(rebalancing));
         serving.push(connections.serve(endpoint, service, shutdown));
         futures::future::join_all(serving).await;

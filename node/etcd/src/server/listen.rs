@@ -9,25 +9,22 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::Either;
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, StreamExt as _};
 use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto::Builder;
+use hyper_util::server::conn::auto::{Builder, Connection as HttpConnection};
 use standby_diagnosis::top::Top;
 use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
-use standby_interface::{
-    Bypasses, ConnectionLimits, ConnectionSlots, Departure, Departures, MemberInfo, Slot, Stream,
-    rate_limited,
-};
+use standby_interface::{ConnectionLimits, ConnectionSlots, Limit, Slot, Stream, rate_limited};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
 
 use super::authority::LenientAuthority;
+use super::closing::{Closing, PortSignals};
 use super::coalesce::Coalescing;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
@@ -36,17 +33,17 @@ use super::fallback::{FallbackRoute, SharedFallback};
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, not_primary, rebalance};
+use super::{Endpoint, EndpointTls, Handler, not_primary};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
 use crate::limits::{
-    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLIENT_CONNECTIONS_MAX, CLOSE_GRACE_MS, FRAME_BYTES,
+    ACCEPT_OVERLOAD_MS, ACCEPT_RETRY_MS, CLOSE_GRACE_MS, CONGESTION_POLL, FRAME_BYTES,
     H2_CONNECTION_WINDOW_BYTES, H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS,
     H2_RESETS_PENDING_MAX, H2_STREAM_WINDOW_BYTES,
 };
 use crate::listing::ListingBody;
-use crate::memory::Memory;
+use crate::memory::{Memory, Pressure};
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -60,12 +57,7 @@ pub struct ClientServer {
     memory: Memory,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
-    /// Asks the clients that named none of these members to reconnect.
-    pub(super) rebalance: watch::Sender<Vec<MemberInfo>>,
-    pub(super) departures: Departures,
-    /// Whether its clients are connected to other nodes too, and so can leave before this node exits.
-    pub(super) serves_member_ports: bool,
-    pub(super) bypasses: Bypasses,
+    pub(super) signals: PortSignals,
     pub(super) top: Top,
 }
 
@@ -74,9 +66,10 @@ impl ClientServer {
     #[must_use]
     pub fn new(close_signals: CloseSignals, memory: Memory, streams_max: Option<u32>) -> Self {
         let slots = ConnectionSlots::new(ConnectionLimits {
-            max: CLIENT_CONNECTIONS_MAX,
+            max: usize::MAX,
             files_each: 1,
-            memory_limit: memory.limit(),
+            // The pool decides how many fit.
+            memory_limit: None,
         });
         let calls_max = memory.calls_per_connection_max();
         Self {
@@ -85,11 +78,8 @@ impl ClientServer {
             handshakes: Handshakes::default(),
             memory,
             streams_max: streams_max.into_iter().chain(calls_max).min(),
-            departures: Departures::default(),
-            serves_member_ports: false,
-            bypasses: Bypasses::default(),
+            signals: PortSignals::default(),
             top: Top::default(),
-            rebalance: watch::Sender::default(),
         }
     }
 
@@ -97,7 +87,10 @@ impl ClientServer {
     pub(super) fn sibling(&self, close_signals: CloseSignals) -> Self {
         Self {
             close_signals,
-            rebalance: watch::Sender::default(),
+            signals: PortSignals {
+                rebalance: watch::Sender::default(),
+                ..self.signals.clone()
+            },
             ..self.clone()
         }
     }
@@ -124,10 +117,15 @@ impl ClientServer {
         shutdown: CancellationToken,
     ) {
         while let Some(accepted) = shutdown.run_until_cancelled(self.accept(&endpoint)).await {
-            let Some((stream, address, slot)) = accepted else {
+            let Some((stream, address)) = accepted else {
                 continue;
             };
+            let Some((shared, slot)) = shutdown.run_until_cancelled(self.admit(address)).await
+            else {
+                break;
+            };
             let connection = Connection {
+                shared,
                 server: self.clone(),
                 service: service.clone(),
                 fallback: Arc::clone(&fallback),
@@ -142,10 +140,7 @@ impl ClientServer {
         self.close_all().await;
     }
 
-    async fn accept(
-        &self,
-        endpoint: &Endpoint,
-    ) -> Option<(Box<dyn Stream>, Option<SocketAddr>, Slot)> {
+    async fn accept(&self, endpoint: &Endpoint) -> Option<(Box<dyn Stream>, Option<SocketAddr>)> {
         // Refused clients reconnect at once, which would leave no CPU for the others.
         if self.memory.take_has_refused() {
             tokio::time::sleep(Duration::from_millis(ACCEPT_OVERLOAD_MS)).await;
@@ -155,8 +150,7 @@ impl ClientServer {
                 if let Some(expected) = endpoint.expected() {
                     stream = warn_of_mismatch(stream, expected, address);
                 }
-                let source = address.as_ref().map(SocketAddr::ip);
-                Some((stream, address, self.slots.acquire(source).await))
+                Some((stream, address))
             }
             Err(error) => {
                 rate_limited!(tracing::warn!(%error, "accepting a client connection failed"));
@@ -164,6 +158,22 @@ impl ClientServer {
                 None
             }
         }
+    }
+
+    /// Waits until an accepted connection has memory and a slot. Further ones wait in the kernel's
+    /// accept queue meanwhile.
+    async fn admit(&self, address: Option<SocketAddr>) -> (Arc<call::Connection>, Slot) {
+        let connection = call::Connection::of_client(&self.memory);
+        if !connection.fits() {
+            Limit::Connections.record(address);
+            let replaces_idle_one =
+                || self.slots.evict_idle() && self.memory.pressure() < Pressure::Critical;
+            while !connection.fits() && !replaces_idle_one() {
+                tokio::time::sleep(CONGESTION_POLL).await;
+            }
+        }
+        let source = address.as_ref().map(SocketAddr::ip);
+        (connection, self.slots.acquire(source).await)
     }
 
     /// Closes all current connections: sends GOAWAY, waits a grace period for in-flight requests,
@@ -180,18 +190,9 @@ impl ClientServer {
     }
 }
 
-/// How the server ends a connection.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Close {
-    AtOnce,
-    /// With a GOAWAY, after which the requests in flight may finish.
-    Gracefully,
-    /// Like `Gracefully`, but watch and keep-alive streams end, because clients resume them.
-    WithStreams,
-}
-
 struct Connection<S> {
     server: ClientServer,
+    shared: Arc<call::Connection>,
     service: S,
     fallback: SharedFallback<S>,
     address: Option<SocketAddr>,
@@ -229,13 +230,12 @@ impl<S: Handler> Connection<S> {
             slot.identify();
         }
         let slot = &slot;
-        let eviction = slot.eviction();
         let first_request = Once::new();
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
         let authority = Arc::new(OnceLock::new());
         let first_authority = Arc::clone(&authority);
-        let shared = call::Connection::new(&self.server.memory);
+        let shared = self.shared;
         let calls = Arc::clone(&shared);
         let address = self
             .address
@@ -259,78 +259,30 @@ impl<S: Handler> Connection<S> {
             let service = fallback.service(&request).unwrap_or(&service);
             respond(service, &calls, request, Arc::clone(&on_reject))
         });
-        let (reader, writer) = tokio::io::split(crate::metrics::count_traffic(io));
-        let reader = call::Throttled::new(reader, &shared);
+        let io = call::Throttled::new(crate::metrics::count_traffic(io), &shared);
+        let (reader, writer) = tokio::io::split(io);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let writer = Coalescing::new(writer, self.server.memory.clone());
         let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
-        let relay_stops = self.server.departures.of(peer_ip);
-        let server_name = established.server_name.as_deref();
-        let relay_returns = self.server.bypasses.must_reconnect(server_name, peer_ip);
-        let must_close = async {
-            tokio::select! {
-                biased;
-                limit = shared.activity.aborted() => {
-                    limit.record(self.address);
-                    Close::AtOnce
-                }
-                () = eviction.cancelled() => match shared.evictable_slot.get() {
-                    // The end of its last response may still be unwritten.
-                    Some(_) => Close::WithStreams,
-                    None => Close::AtOnce,
-                },
-                () = shared.activity.must_reconnect.cancelled() => Close::WithStreams,
-                () = generation.closing.cancelled() => Close::Gracefully,
-                departure = relay_stops => match departure {
-                    Departure::Immediate => Close::Gracefully,
-                    Departure::Gradual { .. } => Close::WithStreams,
-                },
-                () = self.server.departures.of_node(), if self.server.serves_member_ports => Close::WithStreams,
-                () = relay_returns => Close::WithStreams,
-                () = not_primary::reconnect_delay(&rejected) => Close::Gracefully,
-                () = rebalance::must_move(self.server.rebalance.subscribe(), &authority) => Close::Gracefully,
-            }
+        let closing = Closing {
+            port: &self.server.signals,
+            generation: &generation,
+            connection: &shared,
+            address: self.address,
+            eviction: slot.eviction(),
+            server_name: established.server_name.as_deref(),
+            authority: &authority,
+            rejected: &rejected,
         };
-        // Polling any of the signals in `must_close` takes a lock. `FuturesUnordered` polls them
-        // only after one has woken it, and not for every frame of the connection.
-        let mut must_close = FuturesUnordered::from_iter([must_close]);
-        let result = tokio::select! {
-            biased;
-            end = connection.as_mut() => Some(end),
-            Some(close) = must_close.next() => {
-                if close == Close::AtOnce {
-                    return;
-                }
-                connection.as_mut().graceful_shutdown();
-                tokio::select! {
-                    // The GOAWAY must precede the end of the streams, or clients would resume them here.
-                    biased;
-                    end = connection.as_mut() => Some(end),
-                    () = generation.closed.cancelled() => None,
-                    () = grace_period(&shared, close, self.address) => None,
-                }
-            }
-        };
-        if let Some(Err(error)) = result {
+        if let Err(error) = closing
+            .serve(connection, HttpConnection::graceful_shutdown)
+            .await
+        {
             tracing::debug!(%error, "a client connection failed");
         }
-    }
-}
-
-/// Resolves when a connection that has had its GOAWAY must close.
-async fn grace_period(connection: &call::Connection, close: Close, client: Option<SocketAddr>) {
-    let drained = async {
-        if close != Close::WithStreams {
-            connection.activity.must_reconnect.cancelled().await;
-        }
-        connection.drain().await;
-    };
-    tokio::select! {
-        limit = connection.activity.aborted() => limit.record(client),
-        () = drained => {}
     }
 }
 
@@ -374,10 +326,18 @@ fn respond<S: Handler>(
 }
 
 fn call_kind(path: &str) -> CallKind {
-    if path == "/etcdserverpb.Watch/Watch" || Gateway::is_watch(path) {
-        CallKind::WatchStream
-    } else {
-        CallKind::Other
+    match Gateway::route_of(path).unwrap_or(path) {
+        "/etcdserverpb.Watch/Watch" | "watch" => CallKind::WatchStream,
+        "/etcdserverpb.Lease/LeaseKeepAlive"
+        | "lease/keepalive"
+        | "/v3lockpb.Lock/Lock"
+        | "lock/lock"
+        | "/v3electionpb.Election/Campaign"
+        | "election/campaign"
+        | "/v3electionpb.Election/Observe"
+        | "election/observe"
+        | "/grpc.health.v1.Health/Watch" => CallKind::Lasting,
+        _ => CallKind::Passing,
     }
 }
 

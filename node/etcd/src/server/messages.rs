@@ -1,5 +1,7 @@
 //! The framing of gRPC messages in a body: a compression flag, a length, and the message.
 
+use std::sync::Arc;
+
 use bytes::{Buf as _, Bytes};
 use http::HeaderMap;
 use http_body_util::BodyExt as _;
@@ -11,6 +13,7 @@ use tonic::body::Body;
 use super::MessageLimits;
 use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
+use crate::memory::Account;
 
 /// Fills in the prefix of a message that follows [`PREFIX_BYTES`] placeholders.
 pub(crate) fn finish(mut framed: Vec<u8>, is_compressed: bool) -> Result<Bytes, Status> {
@@ -34,16 +37,26 @@ pub(crate) struct Messages {
     buffered: Bytes,
     trailers: Option<HeaderMap>,
     limits: Option<MessageLimits>,
+    /// Pays for a message while its parts arrive.
+    account: Option<Arc<Account>>,
 }
 
 impl Messages {
-    /// A body from a client needs `limits`.
-    pub(crate) fn new(body: Body, limits: Option<MessageLimits>) -> Self {
+    pub(crate) fn new(body: Body) -> Self {
         Self {
             body,
             buffered: Bytes::new(),
             trailers: None,
-            limits,
+            limits: None,
+            account: None,
+        }
+    }
+
+    pub(crate) fn of_client(body: Body, limits: MessageLimits, account: Arc<Account>) -> Self {
+        Self {
+            limits: Some(limits),
+            account: Some(account),
+            ..Self::new(body)
         }
     }
 
@@ -75,10 +88,7 @@ impl Messages {
             return Ok(true);
         }
         let mut joined = std::mem::take(&mut self.buffered).to_vec();
-        let mut memory = self
-            .limits
-            .as_ref()
-            .and_then(|limits| limits.memory().request());
+        let mut memory = self.account.as_ref().and_then(Account::request);
         while joined.len() < needed {
             let Some(data) = self.receive().await? else {
                 return if joined.is_empty() {

@@ -2,6 +2,7 @@
 //! requests in flight, and the memory that decoding a transaction would take.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -11,10 +12,11 @@ use standby_interface::Limit;
 use tonic::Status;
 
 use super::operations::OperationCounter;
+use crate::call::Call;
 use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
 use crate::limits::{GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES};
-use crate::memory::{Memory, RequestMemory};
+use crate::memory::{Account, Charge, Memory};
 use crate::services::node::RequestLimits;
 
 /// The limits on the one message of a request.
@@ -57,15 +59,22 @@ impl MessageLimits {
         too_large(bytes, self.message_bytes)
     }
 
-    pub(super) fn apply(&self, body: tonic::body::Body, is_txn: bool) -> Limited {
+    /// The account that pays for the request with `extensions`.
+    pub(crate) fn account<'a>(&'a self, extensions: &'a http::Extensions) -> &'a Arc<Account> {
+        Call::account_of(extensions, &self.memory)
+    }
+
+    /// Applies all limits to the body of a KV request.
+    pub(super) fn apply(
+        &self,
+        body: tonic::body::Body,
+        memory: Option<Charge>,
+        is_txn: bool,
+    ) -> Limited {
         Limited {
-            body,
             max_bytes: self.message_bytes,
-            prefix: [0; PREFIX_BYTES],
-            prefix_seen: 0,
-            memory: self.memory.request(),
-            operations: OperationCounter::default(),
             operations_max: self.operations.filter(|_| is_txn),
+            ..Limited::by_memory(body, memory)
         }
     }
 }
@@ -83,13 +92,26 @@ pub(super) struct Limited {
     prefix: [u8; PREFIX_BYTES],
     prefix_seen: usize,
     /// Covers the bytes received, because a client may declare a size and then stall.
-    memory: Option<RequestMemory>,
+    memory: Option<Charge>,
     operations: OperationCounter,
     /// `None` if the operations need not be counted.
     operations_max: Option<u64>,
 }
 
 impl Limited {
+    /// Only charges `body`, for a service that limits the size of its messages itself.
+    pub(super) fn by_memory(body: tonic::body::Body, memory: Option<Charge>) -> Self {
+        Self {
+            body,
+            max_bytes: usize::MAX,
+            prefix: [0; PREFIX_BYTES],
+            prefix_seen: 0,
+            memory,
+            operations: OperationCounter::default(),
+            operations_max: None,
+        }
+    }
+
     fn check(&mut self, data: &[u8]) -> Result<(), Status> {
         let taken = (PREFIX_BYTES - self.prefix_seen).min(data.len());
         self.prefix[self.prefix_seen..][..taken].copy_from_slice(&data[..taken]);

@@ -13,14 +13,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::server::TlsStream;
 
 use crate::limits::COALESCED_WRITE_BYTES;
-use crate::memory::{Counted, Memory};
+use crate::memory::{Charge, Memory};
 
 /// A TLS connection whose send buffer grows for large writes while memory is plentiful.
 pub(super) struct GrowingTlsBuffer<IO> {
     stream: TlsStream<IO>,
     memory: Memory,
     /// Exists while the buffer has the larger limit.
-    counted: Option<Counted>,
+    counted: Option<Charge>,
 }
 
 impl<IO> GrowingTlsBuffer<IO> {

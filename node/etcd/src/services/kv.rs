@@ -182,7 +182,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.barrier().await?;
         }
         ignore_value::pad_put(self.node.view(), &mut request)?;
-        let _memory = self.node.admit(validate::put_cost(&request))?;
+        let _memory = self
+            .node
+            .admit(who.extensions(), validate::put_cost(&request))?;
         let mut call = None;
         if request.prev_kv {
             let range = replaced_range(&request);
@@ -241,7 +243,9 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.barrier().await?;
             pad()?;
         }
-        let _memory = self.node.admit(validate::txn_cost(&request))?;
+        let _memory = self
+            .node
+            .admit(who.extensions(), validate::txn_cost(&request))?;
         let view = self.node.view();
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;

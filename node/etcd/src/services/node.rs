@@ -15,13 +15,15 @@ use super::guard::Guard;
 use super::space_probe::SpaceProbe;
 use super::validate;
 use crate::auth::AuthOptions;
+use crate::call::Call;
 use crate::command::{self, Caller, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
 use crate::limits::{
-    DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, QUOTA_KEY_OVERHEAD_BYTES,
+    DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, MEMORY_WRITE_COPIES,
+    QUOTA_KEY_OVERHEAD_BYTES,
 };
-use crate::memory::RequestMemory;
+use crate::memory::Charge;
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::state::{Outcome, ReadView};
 
@@ -366,14 +368,18 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.
-    pub(super) fn admit(&self, cost_bytes: u64) -> Result<Option<RequestMemory>, EtcdError> {
+    pub(super) fn admit(
+        &self,
+        extensions: &http::Extensions,
+        cost_bytes: u64,
+    ) -> Result<Option<Charge>, EtcdError> {
         let checked = self.check_quota(cost_bytes);
         self.space_probe().record(cost_bytes, checked.is_err());
         checked?;
-        let mut memory = self.view().memory().request();
+        let mut memory = Call::account_of(extensions, self.view().memory()).request();
         if memory
             .as_mut()
-            .is_some_and(|memory| !memory.grow(cost_bytes))
+            .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))
         {
             return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
         }

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use standby_interface::{Role, RoleInfo};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tonic::{Request, Status, Streaming};
 
@@ -23,7 +22,6 @@ use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_PROGRESS_INTERVAL_MIN_MS, WATCH_PROGRESS_INTERVAL_MS,
 };
 use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest};
-use crate::server::CloseSignals;
 use crate::state::ReadView;
 use crate::watch::WatchHub;
 
@@ -44,7 +42,6 @@ struct Parts {
     header: HeaderSource,
     guard: Arc<Guard>,
     role: watch::Receiver<RoleInfo>,
-    close_signals: CloseSignals,
     progress_interval: Duration,
 }
 
@@ -58,7 +55,6 @@ impl WatchService {
         header: HeaderSource,
         guard: Arc<Guard>,
         role: watch::Receiver<RoleInfo>,
-        close_signals: CloseSignals,
         progress_interval_ms: Option<u64>,
     ) -> Self {
         let interval_ms = progress_interval_ms
@@ -71,7 +67,6 @@ impl WatchService {
             header,
             guard,
             role,
-            close_signals,
             progress_interval,
         };
         Self {
@@ -96,8 +91,7 @@ impl WatchService {
         }
         let (who, inbound) = Credentials::split(request);
         self.parts.guard.await_enforced().await?;
-        let closing = self.parts.close_signals.closing();
-        let end = close_status(closing, self.parts.role.clone(), needs_leader);
+        let end = close_status(self.parts.role.clone(), needs_leader);
         Ok(Responses::new(Arc::clone(&self.parts), who, inbound, end).into_body())
     }
 }
@@ -120,23 +114,13 @@ async fn leader_lost(mut role: watch::Receiver<RoleInfo>) {
     }
 }
 
-/// Resolves when the server must close the stream, with the status for the client.
-async fn close_status(
-    closing: CancellationToken,
-    role: watch::Receiver<RoleInfo>,
-    needs_leader: bool,
-) -> Status {
-    let lost = async {
-        if needs_leader {
-            leader_lost(role).await;
-        } else {
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::select! {
-        () = closing.cancelled() => EtcdError::Stopped.into(),
-        () = lost => EtcdError::NoLeader.into(),
+/// Resolves when a stream that `needs_leader` has none, with the status for the client.
+async fn close_status(role: watch::Receiver<RoleInfo>, needs_leader: bool) -> Status {
+    if !needs_leader {
+        return std::future::pending().await;
     }
+    leader_lost(role).await;
+    EtcdError::NoLeader.into()
 }
 
 #[cfg(test)]

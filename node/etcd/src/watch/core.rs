@@ -13,7 +13,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_interface::Limit;
 use standby_interface::budget::{Budget, Priority};
 
 use super::event::SharedEvents;
@@ -24,7 +23,8 @@ use super::queue::{Item, ItemKind, NO_WATCH, Queue, delivery_bytes};
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{Stream, StreamId, reason};
 use super::watcher::{EventOptions, Serial, Watcher, WatcherState};
-use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHER_KEY_BYTES, WATCHERS_MAX};
+use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
+use crate::memory::Charge;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 
@@ -50,8 +50,6 @@ pub struct WatchCore {
     next_serial: Serial,
     /// Number of watchers that have not ended.
     watchers: usize,
-    /// The number of watchers that the memory limit allows, if one was set.
-    watchers_max: Option<usize>,
     /// Number of times the state was replaced.
     restores: u64,
     budget: Option<Budget>,
@@ -67,10 +65,9 @@ impl WatchCore {
         }
     }
 
-    /// Keeps the queued events within `budget`, and lowers the maximum number of watchers.
-    pub fn limit(&mut self, budget: Budget, watchers_max: usize) {
+    /// Keeps the queued events within `budget`.
+    pub fn limit(&mut self, budget: Budget) {
         self.budget = Some(budget);
-        self.watchers_max = Some(watchers_max);
     }
 
     /// Returns what to collect of a change to `key` for the next call of [`WatchCore::applied`].
@@ -105,13 +102,14 @@ impl WatchCore {
     }
 
     /// Opens a stream without watchers. `copies_events` is set for a stream that converts its
-    /// events, as to JSON, and so needs memory for copies of them.
-    pub fn open(&mut self, copies_events: bool) -> StreamId {
+    /// events, as to JSON, and so needs memory for copies of them. `charge` pays for its watchers.
+    pub(crate) fn open(&mut self, copies_events: bool, charge: Option<Charge>) -> StreamId {
         let id = StreamId(self.next_stream);
         self.next_stream += 1;
         let memory = self.budget.as_ref().map(Budget::reservation);
         let stream = Stream {
             queue: Queue::within(memory, copies_events),
+            charge,
             ..Stream::default()
         };
         self.streams.insert(id, stream);
@@ -145,25 +143,18 @@ impl WatchCore {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
-        let watchers_max = self.watchers_max.unwrap_or(usize::MAX);
-        let key_bytes = request.key.len() + request.range_end.len();
-        // A short key is always accepted, because the limit on watchers bounds the total of those.
-        // Otherwise a few long keys could keep out all other watchers.
-        let key_fits = key_bytes <= WATCHER_KEY_BYTES
-            || self.interests.key_bytes + key_bytes
-                <= watchers_max.saturating_mul(WATCHER_KEY_BYTES);
+        // Compacted watchers still count against their own stream until they are canceled.
+        let is_at_maximum = self.watchers.max(stream.watchers.len()) >= WATCHERS_MAX;
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
-        } else if !key_fits
-            || self.watchers.max(stream.watchers.len()) >= watchers_max.min(WATCHERS_MAX)
-        {
-            // Compacted watchers still count against their own stream until they are canceled.
-            Limit::Watchers.record(None);
-            Err(reason::TOO_MANY)
         } else {
             KeyRange::of_request(&request.key, &request.range_end)
                 .map_err(|_| reason::EMPTY_RANGE)
-                .and_then(|range| Ok((range, stream.assign_id(request.watch_id)?)))
+                .and_then(|range| {
+                    let watch_id = stream.assign_id(request.watch_id)?;
+                    stream.admit(&range, is_at_maximum)?;
+                    Ok((range, watch_id))
+                })
         };
         let (range, watch_id) = match checked {
             Ok(checked) => checked,
@@ -193,6 +184,7 @@ impl WatchCore {
             no_put: has(FilterType::Noput),
             no_delete: has(FilterType::Nodelete),
             start,
+            resumes_from: if start == 0 { self.revision } else { start },
             state,
             progress: request.progress_notify.then_some(true),
         };
@@ -206,7 +198,7 @@ impl WatchCore {
         let Some(stream) = self.streams.get_mut(&id) else {
             return;
         };
-        let Some(watcher) = stream.watchers.remove(&watch_id) else {
+        let Some(watcher) = stream.remove(watch_id) else {
             return;
         };
         self.interests.remove(&watcher);
@@ -253,6 +245,22 @@ impl WatchCore {
                     .push(Item::plain(*watch_id, revision, ItemKind::Progress));
             }
             watcher.progress = watcher.progress.map(|_| true);
+        }
+    }
+
+    /// Ends the stream's watchers before an orderly close. What is queued can still be taken, and lets
+    /// the client resume them although the history before `compacted` is gone.
+    pub fn finish(&mut self, id: StreamId, compacted: i64) {
+        let Some(stream) = self.streams.get_mut(&id) else {
+            return;
+        };
+        stream.queue_final_progress(self.revision, compacted);
+        self.watchers -= stream.live().count();
+        stream.unsynced.clear();
+        for (watch_id, watcher) in &mut stream.watchers {
+            if std::mem::replace(&mut watcher.state, WatcherState::Ended) == WatcherState::Synced {
+                self.index.remove(&watcher.range, (id, *watch_id));
+            }
         }
     }
 
@@ -408,7 +416,7 @@ impl WatchCore {
 
     /// Takes the stream's next item to send. It exceeds `max_bytes` only with a single revision.
     pub fn take(&mut self, id: StreamId, max_bytes: usize) -> Option<Item> {
-        self.streams.get_mut(&id)?.queue.pop(max_bytes)
+        self.streams.get_mut(&id)?.take(max_bytes)
     }
 
     /// Drops the stream's queued events. Their watchers read them from history instead.

@@ -16,7 +16,7 @@ use super::history::{HistoryChunk, HistoryError, Interest, RevisionEvents};
 use super::plan::ReadPlan;
 use super::queue::Item;
 use super::stream::StreamId;
-use crate::memory::Memory;
+use crate::memory::{Charge, Memory};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 
 #[derive(Debug, Default)]
@@ -44,12 +44,10 @@ impl WatchHub {
         }
     }
 
-    /// Keeps the watchers and their queued events within `memory`.
+    /// Keeps the queued events within `memory`.
     pub fn limit(&self, memory: &Memory) {
         let mut shared = self.shared.lock();
-        shared
-            .core
-            .limit(memory.budget().clone(), memory.watchers_max());
+        shared.core.limit(memory.budget().clone());
     }
 
     /// Returns what to collect of a change to `key`; see [`WatchCore::interest`].
@@ -122,15 +120,15 @@ impl WatchHub {
     /// Opens a stream; it is closed when the handle is dropped.
     #[must_use]
     pub fn open(&self) -> WatchStream {
-        self.open_with(false)
+        self.open_with(false, None)
     }
 
     /// Like [`WatchHub::open`]; see [`WatchCore::open`].
     #[must_use]
-    pub fn open_with(&self, copies_events: bool) -> WatchStream {
+    pub(crate) fn open_with(&self, copies_events: bool, charge: Option<Charge>) -> WatchStream {
         let wake = Arc::new(Notify::new());
         let mut shared = self.shared.lock();
-        let id = shared.core.open(copies_events);
+        let id = shared.core.open(copies_events, charge);
         shared.wake.insert(id, Arc::clone(&wake));
         WatchStream {
             hub: self.clone(),
@@ -172,6 +170,11 @@ impl WatchStream {
     /// Queues periodic progress notifications; see [`WatchCore::tick`].
     pub fn tick(&self) {
         self.hub.shared.lock().core.tick(self.id);
+    }
+
+    /// Queues the last responses; see [`WatchCore::finish`].
+    pub fn finish(&self, compacted: i64) {
+        self.hub.shared.lock().core.finish(self.id, compacted);
     }
 
     /// Takes the next item to send.

@@ -16,13 +16,10 @@ pub(super) struct Interests {
     has_omitted: bool,
     /// The streams and watch IDs of the watchers created since then.
     late: Vec<(StreamId, i64)>,
-    /// The total size of the watchers' keys and range ends.
-    pub key_bytes: usize,
 }
 
 impl Interests {
     pub fn insert(&mut self, stream: StreamId, watch_id: i64, watcher: &Watcher) {
-        self.key_bytes += watcher.range.bytes();
         self.index_of(watcher)
             .insert(&watcher.range, watcher.serial);
         if self.has_omitted {
@@ -31,7 +28,6 @@ impl Interests {
     }
 
     pub fn remove(&mut self, watcher: &Watcher) {
-        self.key_bytes -= watcher.range.bytes();
         self.index_of(watcher)
             .remove(&watcher.range, watcher.serial);
     }

@@ -316,6 +316,10 @@ impl Queue {
         dropped
     }
 
+    pub(super) fn items(&self) -> impl Iterator<Item = &Item> {
+        self.items.iter()
+    }
+
     /// Approximate size of the queued items in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -3,9 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use standby_interface::Limit;
+
 use super::event::SharedEvent;
-use super::queue::{DroppedEvents, Item, ItemKind, Queue};
+use super::queue::{DroppedEvents, Item, ItemKind, NO_WATCH, Queue};
+use super::range::KeyRange;
 use super::watcher::{Serial, Watcher, WatcherState};
+use crate::limits::MEMORY_WATCHER_BYTES;
+use crate::memory::Charge;
 
 /// Identifies an open watch stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -34,9 +39,74 @@ pub(super) struct Stream {
     /// The number of times that queued events were dropped. A read that was planned before the last
     /// time would skip those events, so its result is discarded.
     pub rewinds: u64,
+    /// Covers the watchers. The node's own streams have none, and are never refused for memory.
+    pub charge: Option<Charge>,
+}
+
+fn watcher_bytes(range: &KeyRange) -> u64 {
+    MEMORY_WATCHER_BYTES + range.bytes() as u64
+}
+
+/// Advances the revisions from which a client resumes its `watchers` once it has received `item`. This
+/// follows etcd's Go client.
+fn note_received(watchers: &mut BTreeMap<i64, Watcher>, item: &Item) {
+    let received = match item.events().last() {
+        Some(event) => event.revision(),
+        None if item.kind == ItemKind::Progress => item.revision,
+        None => return,
+    };
+    let advance = |watcher: &mut Watcher| watcher.resumes_from = received + 1;
+    if item.watch_id == NO_WATCH {
+        watchers.values_mut().for_each(advance);
+    } else if let Some(watcher) = watchers.get_mut(&item.watch_id) {
+        advance(watcher);
+    }
 }
 
 impl Stream {
+    /// Takes the memory for one more watcher of `range`.
+    pub fn admit(&mut self, range: &KeyRange, is_at_maximum: bool) -> Result<(), &'static str> {
+        let charge = self.charge.as_mut();
+        if is_at_maximum || charge.is_some_and(|charge| !charge.grow(watcher_bytes(range))) {
+            Limit::Watchers.record(None);
+            return Err(reason::TOO_MANY);
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, watch_id: i64) -> Option<Watcher> {
+        let watcher = self.watchers.remove(&watch_id)?;
+        if let Some(charge) = &mut self.charge {
+            charge.resize(charge.bytes() - watcher_bytes(&watcher.range));
+        }
+        Some(watcher)
+    }
+
+    pub fn take(&mut self, max_bytes: usize) -> Option<Item> {
+        let item = self.queue.pop(max_bytes)?;
+        note_received(&mut self.watchers, &item);
+        Some(item)
+    }
+
+    /// Queues a progress notification for each watcher that would resume before `compacted`. The others
+    /// get none, because an application that did not ask for them may not expect empty responses.
+    pub fn queue_final_progress(&mut self, revision: i64, compacted: i64) {
+        for item in self.queue.items() {
+            note_received(&mut self.watchers, item);
+        }
+        for (watch_id, watcher) in &self.watchers {
+            let covered = match watcher.state {
+                WatcherState::Synced => revision,
+                WatcherState::Unsynced(next) => next - 1,
+                WatcherState::Ended => continue,
+            };
+            if watcher.resumes_from < compacted && watcher.resumes_from <= covered {
+                self.queue
+                    .push(Item::plain(*watch_id, covered, ItemKind::Progress));
+            }
+        }
+    }
+
     /// Returns the watch ID for a create request. If `requested` is 0, the server chooses.
     pub fn assign_id(&mut self, requested: i64) -> Result<i64, &'static str> {
         if requested != 0 {

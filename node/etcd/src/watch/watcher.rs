@@ -22,8 +22,8 @@ pub(super) enum WatcherState {
     Synced,
     /// Must read history from this revision on. Everything before it was queued.
     Unsynced(i64),
-    /// Ended by a compaction. Its ID stays in use until the client cancels it, which gets a
-    /// response.
+    /// Ended by a compaction, or with its stream. Its ID stays in use until the client cancels it,
+    /// which gets a response.
     Ended,
 }
 
@@ -36,6 +36,8 @@ pub(super) struct Watcher {
     pub no_delete: bool,
     /// The first revision it receives.
     pub start: i64,
+    /// The revision from which its client would resume it, judging by the responses taken so far.
+    pub resumes_from: i64,
     pub state: WatcherState,
     /// `Some` if it wants progress notifications; `true` if it has had no event since the last
     /// tick.

@@ -25,3 +25,17 @@ fn cgroup_v1_limit_is_found_where_a_container_mounts_it() {
     assert_eq!(at_root("700"), Some(700));
     assert_eq!(at_root("9223372036854771712"), None);
 }
+
+#[test]
+fn sockets_count_only_in_a_limited_cgroup_v2() {
+    let root = tempfile::tempdir().unwrap();
+    let write = |name, text| std::fs::write(root.path().join(name), text).unwrap();
+    let bytes = |membership| SocketMemory::find(root.path(), membership)?.bytes();
+    write("memory.stat", "anon 1\nsock_throttled 2\nsock 4096\n");
+    assert_eq!(bytes("4:memory:/\n0::/\n"), None);
+    write("memory.max", "max\n");
+    assert_eq!(bytes("0::/\n"), None);
+    write("memory.max", "500\n");
+    assert_eq!(bytes("0::/\n"), Some(4_096));
+    assert_eq!(bytes("0::/pod/container\n"), Some(4_096));
+}

@@ -20,10 +20,10 @@ async fn next_read(connection: &Arc<Connection>) -> (usize, Duration) {
 #[tokio::test(start_paused = true)]
 async fn a_congestion_delays_only_the_holders_of_calls_and_only_for_a_while() {
     let memory = Memory::new(Some(MEMORY_MIN_BYTES));
-    let [holder, other] = [(); 2].map(|()| Connection::new(&memory));
+    let [holder, other] = [(); 2].map(|()| Connection::of_client(&memory));
     let mut calls = Vec::new();
     while !memory.is_congested() {
-        let call = Call::new(&holder, CallKind::Other);
+        let call = Call::new(&holder, CallKind::Passing);
         assert!(call.refusal().is_none());
         calls.push(call);
     }
@@ -36,4 +36,17 @@ async fn a_congestion_delays_only_the_holders_of_calls_and_only_for_a_while() {
     assert_eq!(read, (BUFFER_BYTES, CONGESTION_POLL));
     drop((holder, other));
     assert_eq!(memory.client_bytes(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn lasting_streams_delay_no_call_even_if_they_fill_the_pool() {
+    let memory = Memory::new(Some(MEMORY_MIN_BYTES));
+    let holder = Connection::of_client(&memory);
+    let streams = std::iter::repeat_with(|| Call::new(&holder, CallKind::Lasting));
+    let streams: Vec<_> = streams
+        .take_while(|call| call.refusal().is_none())
+        .collect();
+    assert!(streams.len() > 5_000);
+    assert_eq!(next_read(&holder).await, (BUFFER_BYTES, Duration::ZERO));
+    assert!(Call::new(&holder, CallKind::Passing).refusal().is_none());
 }

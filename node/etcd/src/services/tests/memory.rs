@@ -85,14 +85,16 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
 #[test]
 fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     let node = limited().node;
-    let alone = node.admit(30 << 20).unwrap();
+    let admit = |bytes| node.admit(&http::Extensions::new(), bytes);
+    node.view().memory().record_sample(64 << 20);
+    let alone = admit(30 << 20).unwrap();
     assert_eq!(
-        node.admit(1 << 20).unwrap_err(),
+        admit(1 << 20).unwrap_err(),
         EtcdError::TooManyRequests(Limit::RequestMemory)
     );
-    node.admit(1 << 10).unwrap();
+    admit(1 << 10).unwrap();
     drop(alone);
-    node.admit(1 << 20).unwrap();
+    admit(1 << 20).unwrap();
 }
 
 #[tokio::test]

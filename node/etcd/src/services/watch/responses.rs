@@ -11,7 +11,6 @@ use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use rand::Rng as _;
-use standby_interface::Limit;
 use tokio::time::{Interval, MissedTickBehavior};
 use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
@@ -21,6 +20,7 @@ use super::history::{self, CatchUp};
 use crate::call::Call;
 use crate::error::{AuthError, EtcdError};
 use crate::limits::WATCH_FRAGMENT_BYTES;
+use crate::memory::Purpose;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use crate::services::guard::{Credentials, Watcher};
@@ -37,8 +37,14 @@ pub(super) struct Responses {
     watcher: Option<Watcher>,
     catch_up: CatchUp,
     ticker: Interval,
-    /// Resolves with the final status.
-    end: BoxFuture<'static, Status>,
+    /// `None` while the last responses before an orderly close are sent.
+    end: Option<BoxFuture<'static, End>>,
+}
+
+enum End {
+    /// The node closes the connection on purpose, and the client will resume its watches.
+    Orderly,
+    Failed(Status),
 }
 
 impl Responses {
@@ -49,7 +55,10 @@ impl Responses {
         end: impl Future<Output = Status> + Send + 'static,
     ) -> Self {
         let call = Call::of(who.extensions(), parts.view.memory());
-        let stream = Arc::new(parts.hub.open_with(!call.is_direct()));
+        let stream = Arc::new(parts.hub.open_with(
+            !call.is_direct(),
+            Some(call.account().charge(Purpose::Stream, 0)),
+        ));
         let backlog = Arc::downgrade(&stream);
         call.release_backlog_with(move || {
             if let Some(stream) = backlog.upgrade() {
@@ -64,8 +73,8 @@ impl Responses {
         let closing = call.streams_closing();
         let end = async move {
             tokio::select! {
-                status = end => status,
-                () = closing => EtcdError::Stopped.into(),
+                status = end => End::Failed(status),
+                () = closing => End::Orderly,
             }
         };
         Self {
@@ -77,7 +86,7 @@ impl Responses {
             watcher: None,
             catch_up: CatchUp::default(),
             ticker,
-            end: end.boxed(),
+            end: Some(end.boxed()),
         }
     }
 
@@ -100,19 +109,24 @@ impl Responses {
     async fn next(&mut self) -> Result<Bytes, Status> {
         let mut may_have_items = true;
         loop {
+            let Some(end) = &mut self.end else {
+                return self.take_chunk().ok_or_else(|| EtcdError::Stopped.into());
+            };
             self.catch_up.start(&self.parts, &self.stream, &self.call);
             let may_receive = self.stream.has_capacity();
             let inbound = self.inbound.as_mut().filter(|_| may_receive);
             tokio::select! {
                 biased;
-                status = &mut self.end => return Err(status),
-                read = self.catch_up.finish() => read?,
-                _ = self.ticker.tick() => {
-                    if self.call.is_excess_watch_stream() {
-                        return Err(EtcdError::TooManyRequests(Limit::WatchStreams).into());
+                end = end => match end {
+                    End::Failed(status) => return Err(status),
+                    End::Orderly => {
+                        self.end = None;
+                        self.catch_up = CatchUp::default();
+                        self.stream.finish(self.parts.view.compacted_revision());
                     }
-                    self.stream.tick();
-                }
+                },
+                read = self.catch_up.finish() => read?,
+                _ = self.ticker.tick() => self.stream.tick(),
                 Some(request) = async { Some(inbound?.message().await) } => match request {
                     Ok(Some(request)) => self.handle_request(request),
                     // Half-closed: the client sends no more requests but still receives.
@@ -140,7 +154,7 @@ impl Responses {
         let mut chunk = Vec::new();
         while let Some(item) = self.stream.take_within(frame_bytes - chunk.len()) {
             if !self.may_deliver(&item) {
-                self.end = ready(AuthError::WatchRevoked.into()).boxed();
+                self.end = Some(ready(End::Failed(AuthError::WatchRevoked.into())).boxed());
                 return Some(chunk.into());
             }
             let header = (self.parts.header)();

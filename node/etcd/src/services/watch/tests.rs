@@ -23,7 +23,7 @@ async fn settle() {
 #[tokio::test(start_paused = true)]
 async fn hasleader_stream_closes_exactly_at_the_no_leader_timeout() {
     let (sender, receiver) = watch::channel(role(true));
-    let closed = tokio::spawn(close_status(CancellationToken::new(), receiver, true));
+    let closed = tokio::spawn(close_status(receiver, true));
     let almost = Duration::from_millis(NO_LEADER_TIMEOUT_MS - 1);
     // A primary that returns in time resets the timeout.
     for _ in 0..2 {
@@ -44,13 +44,10 @@ async fn hasleader_stream_closes_exactly_at_the_no_leader_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stream_without_hasleader_closes_only_with_its_connection() {
+async fn stream_without_hasleader_stays_open_without_a_primary() {
     let (_sender, receiver) = watch::channel(role(false));
-    let closing = CancellationToken::new();
-    let end = tokio::spawn(close_status(closing.clone(), receiver, false));
+    let end = tokio::spawn(close_status(receiver, false));
     advance(Duration::from_hours(1)).await;
     settle().await;
     assert!(!end.is_finished());
-    closing.cancel();
-    assert_eq!(end.await.unwrap().message(), "etcdserver: server stopped");
 }

@@ -3,8 +3,8 @@
 use super::harness::{Harness, put, revisions};
 use crate::limits::{
     WATCH_QUEUE_BYTES, WATCH_QUEUE_LOW_BYTES, WATCH_REORDER_ITEMS_MIN, WATCH_REPLIES_MAX,
-    WATCHER_KEY_BYTES,
 };
+use crate::memory::{Memory, Purpose};
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use crate::pb::mvccpb::Event;
@@ -15,7 +15,7 @@ use crate::watch::queue::{Item, ItemKind};
 use crate::watch::watcher::EventOptions;
 use bytes::Buf as _;
 use prost::Message as _;
-use standby_interface::budget::Budget;
+use standby_interface::limits::MEMORY_MIN_BYTES;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
     WatchCreateRequest {
@@ -39,9 +39,11 @@ fn watch_from_now_gets_later_events() {
 #[test]
 fn long_keys_are_limited_in_total_and_leave_room_for_short_ones() {
     let mut harness = Harness::new();
-    harness.core.limit(Budget::new(|| u64::MAX), 4);
+    let memory = Memory::new(Some(MEMORY_MIN_BYTES));
+    let charge = memory.open_account().charge(Purpose::Stream, 0);
+    harness.stream = harness.core.open(false, Some(charge));
     let long = WatchCreateRequest {
-        key: vec![b'k'; 4 * WATCHER_KEY_BYTES].into(),
+        key: vec![b'k'; 50 << 20].into(),
         ..WatchCreateRequest::default()
     };
     harness.create_as(&long);
@@ -49,7 +51,8 @@ fn long_keys_are_limited_in_total_and_leave_room_for_short_ones() {
     harness.create("a", "", 0);
     assert_eq!(harness.core.counts().watchers, 2);
     harness.core.cancel(harness.stream, 0);
-    harness.core.cancel(harness.stream, 1);
+    harness.core.cancel(harness.stream, 2);
+    assert_eq!(memory.client_bytes(), 0);
     harness.create_as(&long);
     assert_eq!(harness.core.counts().watchers, 1);
 }

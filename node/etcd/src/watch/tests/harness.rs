@@ -98,7 +98,7 @@ impl Harness {
     /// Starts at revision 1, like an empty store.
     pub fn new() -> Self {
         let mut core = WatchCore::new(1);
-        let stream = core.open(false);
+        let stream = core.open(false, None);
         Self {
             core,
             stream,

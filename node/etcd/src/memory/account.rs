@@ -1,0 +1,167 @@
+//! What one connection holds of the [pool](super::pool).
+
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+
+use standby_interface::Limit;
+use tokio_util::sync::CancellationToken;
+
+use super::pool::{Charged, Pool, Purpose};
+use super::pressure::{Demand, Pressure};
+use crate::limits::MEMORY_CALL_BYTES;
+
+/// A connection's charges and calls, and the signals with which the node takes them back.
+#[derive(Debug)]
+pub(crate) struct Account {
+    pool: Arc<Pool>,
+    pub(super) charged: Charged,
+    /// The open calls of every kind.
+    pub calls: AtomicU64,
+    pub watch_streams: AtomicU64,
+    /// Asks the client to reconnect.
+    pub reconnect: Signal,
+    /// Closes the connection at once.
+    pub abort: Signal,
+    /// The reclaimer's passes since the connection last returned passing memory, or had none.
+    pub(super) stalled_passes: AtomicU32,
+    /// The reclaimer's passes since one of the signals was raised.
+    pub(super) leaving_passes: AtomicU32,
+}
+
+/// Ends a connection because it has reached a limit.
+#[derive(Debug, Default)]
+pub(crate) struct Signal {
+    limit: OnceLock<Limit>,
+    raised: CancellationToken,
+}
+
+impl Signal {
+    pub fn raise(&self, limit: Limit) {
+        self.limit.get_or_init(|| limit);
+        self.raised.cancel();
+    }
+
+    pub fn is_raised(&self) -> bool {
+        self.limit.get().is_some()
+    }
+
+    pub async fn raised(&self) -> Limit {
+        self.raised.cancelled().await;
+        *self.limit.get().expect("the limit is set first")
+    }
+}
+
+impl Account {
+    pub(super) fn new(pool: &Arc<Pool>) -> Arc<Self> {
+        Arc::new(Self {
+            pool: Arc::clone(pool),
+            charged: Charged::default(),
+            calls: AtomicU64::new(0),
+            watch_streams: AtomicU64::new(0),
+            reconnect: Signal::default(),
+            abort: Signal::default(),
+            stalled_passes: AtomicU32::new(0),
+            leaving_passes: AtomicU32::new(0),
+        })
+    }
+
+    /// Charges `bytes`, whether they [fit](Charge::fits) or not.
+    pub fn charge(self: &Arc<Self>, purpose: Purpose, bytes: u64) -> Charge {
+        let mut charge = Charge {
+            account: Arc::clone(self),
+            purpose,
+            bytes: 0,
+        };
+        charge.resize(bytes);
+        charge
+    }
+
+    /// An empty charge for a request; `None` without a limit.
+    pub fn request(self: &Arc<Self>) -> Option<Charge> {
+        let has_limit = self.pool.shares.is_some();
+        has_limit.then(|| self.charge(Purpose::Request, 0))
+    }
+
+    /// The open calls that end by themselves.
+    pub fn passing_calls(&self) -> u64 {
+        self.charged.of(Purpose::Call) / MEMORY_CALL_BYTES
+    }
+}
+
+/// Memory that counts toward the pool and toward one connection until this is dropped.
+#[derive(Debug)]
+pub(crate) struct Charge {
+    account: Arc<Account>,
+    purpose: Purpose,
+    bytes: u64,
+}
+
+impl Charge {
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub fn resize(&mut self, bytes: u64) {
+        let account = &self.account;
+        if bytes == self.bytes {
+            return;
+        }
+        for charged in [&account.charged, &account.pool.charged] {
+            if bytes > self.bytes {
+                charged.add(self.purpose, bytes - self.bytes);
+            } else {
+                charged.subtract(self.purpose, self.bytes - bytes);
+            }
+        }
+        if bytes < self.bytes && self.purpose.is_passing() {
+            account.stalled_passes.store(0, Relaxed);
+        }
+        self.bytes = bytes;
+    }
+
+    /// Takes `bytes` more if they fit, and returns whether they did.
+    pub fn grow(&mut self, bytes: u64) -> bool {
+        self.resize(self.bytes + bytes);
+        let fits = self.fits();
+        if !fits {
+            self.resize(self.bytes - bytes);
+        }
+        fits
+    }
+
+    /// Whether the client may keep this memory. If not, the caller refuses what needs it.
+    pub fn fits(&self) -> bool {
+        let Account { pool, charged, .. } = &*self.account;
+        let Some(usage) = pool.check() else {
+            return true;
+        };
+        let fits = usage.admits(match self.purpose {
+            Purpose::Connection => Demand::Connection {
+                count: pool.connections(),
+            },
+            Purpose::Stream => Demand::Stream {
+                held: charged.of(Purpose::Stream),
+            },
+            Purpose::Call => Demand::Call {
+                count: self.account.passing_calls(),
+                held: charged.passing(),
+            },
+            Purpose::Request => Demand::Request {
+                bytes: self.bytes,
+                held: charged.passing(),
+            },
+            // These are allocated before the node could refuse them.
+            Purpose::Table | Purpose::Refusal | Purpose::Frame => return true,
+        });
+        if !fits && usage.pressure() >= Pressure::Full {
+            pool.was_full.store(true, Relaxed);
+        }
+        fits
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}

@@ -1,0 +1,136 @@
+//! Decides how short of memory a node is, and what a client may still take.
+//!
+//! The levels are fractions of the reserve, which is the part of the limit that the keys may not use.
+//! Percentages of the limit would keep a large, full node under permanent pressure.
+//!
+//! *Lasting* memory stays until its client gives it up: connections, streams and watchers. *Passing*
+//! memory returns when a call ends. Each has an amount that it may take at any level but the last, so
+//! that leaked watches stop no write, and stalled uploads no new client.
+
+use crate::limits::{
+    CALLS_PER_CONNECTION_MIN, MEMORY_PER_CLIENT_BYTES, MEMORY_SMALL_LASTING_BYTES,
+    MEMORY_SMALL_PASSING_BYTES, MEMORY_TINY_REQUEST_BYTES,
+};
+
+/// How short of memory a node is. Each level includes the reactions of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pressure {
+    None,
+    /// Bursts wait in their sockets, and idle connections give back what their bursts left.
+    Tight,
+    /// Connections that hold much get no more.
+    Short,
+    /// No connection gets more than a few small calls, and new ones wait.
+    Full,
+    /// The largest holders are disconnected.
+    Critical,
+}
+
+/// The use of a memory limit at one moment, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Usage {
+    pub limit: u64,
+    pub reserve: u64,
+    /// All memory of the process.
+    pub total: u64,
+    pub keys: u64,
+    pub lasting: u64,
+    pub passing: u64,
+}
+
+/// What a client asks for. The amounts include it, as does the [`Usage`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Demand {
+    /// A connection, with which the node would have `count`.
+    Connection { count: u64 },
+    /// A stream or a watcher of a connection whose streams and watchers take `held` bytes.
+    Stream { held: u64 },
+    /// One of the `count` calls of a connection that has `held` passing bytes.
+    Call { count: u64, held: u64 },
+    /// A request of `bytes`, on a connection that has `held` passing bytes.
+    Request { bytes: u64, held: u64 },
+}
+
+impl Usage {
+    /// The total at which `level` begins.
+    pub const fn threshold(&self, level: Pressure) -> u64 {
+        let free = match level {
+            Pressure::None => self.limit,
+            Pressure::Tight => self.reserve / 2,
+            Pressure::Short => self.reserve / 3,
+            Pressure::Full => self.reserve / 4,
+            Pressure::Critical => self.reserve / 6,
+        };
+        self.limit - free
+    }
+
+    pub fn pressure(&self) -> Pressure {
+        use Pressure::{Critical, Full, Short, Tight};
+        let levels = [Tight, Short, Full, Critical].into_iter();
+        let reached = levels.take_while(|level| self.total >= self.threshold(*level));
+        reached.last().unwrap_or(Pressure::None)
+    }
+
+    /// An amount too small to be the cause of any pressure. Clients always get it, so that an
+    /// administrator can connect and delete keys.
+    pub const fn negligible(&self) -> u64 {
+        self.reserve / 32
+    }
+
+    /// The lasting memory that is never taken back. The allocator cannot return a page that is partly
+    /// in use, so the total can stay high after clients have left, although new ones would fit.
+    pub fn lasting_guaranteed(&self) -> u64 {
+        let with_keys = self.limit - self.reserve / 4 * 3;
+        with_keys.saturating_sub(self.keys).max(self.negligible())
+    }
+
+    /// Whether connections must read slowly, given the memory of all `calls`.
+    pub fn is_congested(&self, calls: u64) -> bool {
+        match self.pressure() {
+            Pressure::None => false,
+            // New keys must not arrive faster than the largest holders leave.
+            Pressure::Critical if self.lasting > self.lasting_guaranteed() => true,
+            // This begins well before calls are refused.
+            _ => calls > self.negligible() / 2,
+        }
+    }
+
+    pub fn admits(&self, demand: Demand) -> bool {
+        match demand {
+            _ if self.pressure() < Pressure::Short => true,
+            Demand::Connection { count } => {
+                self.admits_lasting(count <= self.limit / MEMORY_PER_CLIENT_BYTES)
+            }
+            Demand::Stream { held } => self.admits_lasting(held <= MEMORY_SMALL_LASTING_BYTES),
+            Demand::Call { count, held } => {
+                (count <= CALLS_PER_CONNECTION_MIN && self.pressure() < Pressure::Critical)
+                    || self.admits_passing(self.passing, held)
+            }
+            // A request's own size has a limit. Leaving it out lets one request of any size proceed.
+            Demand::Request { bytes, held } => {
+                bytes <= MEMORY_TINY_REQUEST_BYTES
+                    || self.admits_passing(self.passing.saturating_sub(bytes), held)
+            }
+        }
+    }
+
+    fn admits_lasting(&self, is_small: bool) -> bool {
+        match self.pressure() {
+            Pressure::Critical => self.lasting <= self.negligible(),
+            Pressure::Short if is_small => true,
+            _ => self.lasting <= self.lasting_guaranteed(),
+        }
+    }
+
+    fn admits_passing(&self, passing: u64, held: u64) -> bool {
+        let is_small = held <= MEMORY_SMALL_PASSING_BYTES;
+        match self.pressure() {
+            Pressure::Short if is_small => true,
+            _ if is_small => passing <= 2 * self.negligible(),
+            _ => passing <= self.negligible(),
+        }
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests;

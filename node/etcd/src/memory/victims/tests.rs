@@ -1,0 +1,99 @@
+use super::*;
+use crate::memory::pressure::tests::{MIB, usage};
+
+const RECLAIMED: Option<Reaction> = Some(Reaction::Reconnect(Limit::StreamTables));
+const EVICTED: Option<Reaction> = Some(Reaction::Reconnect(Limit::LargestHolder));
+const ABORTED: Option<Reaction> = Some(Reaction::Abort);
+
+fn idle(spare_mib: u64) -> Holder {
+    Holder {
+        lasting: spare_mib * MIB,
+        spare: spare_mib * MIB,
+        ..Holder::default()
+    }
+}
+
+fn watching(lasting_mib: u64, spare_mib: u64) -> Holder {
+    Holder {
+        lasting: lasting_mib * MIB,
+        has_calls: true,
+        has_watches: true,
+        ..idle(spare_mib)
+    }
+}
+
+#[test]
+fn a_connection_with_a_watch_is_the_last_to_be_reclaimed() {
+    let busy = Holder {
+        has_calls: true,
+        ..idle(6)
+    };
+    let holders = [watching(8, 8), busy, idle(3), idle(2)];
+    let at = |level, holders| choose(usage(level, 60, 0), false, holders);
+    assert_eq!(at(Pressure::None, &holders), [None; 4]);
+    assert_eq!(at(Pressure::Tight, &holders), [None, None, RECLAIMED, None]);
+    assert_eq!(at(Pressure::Tight, &holders[..2]), [None, None]);
+    assert_eq!(
+        at(Pressure::Short, &holders),
+        [None, RECLAIMED, RECLAIMED, RECLAIMED]
+    );
+    assert_eq!(at(Pressure::Short, &holders[..1]), [RECLAIMED]);
+}
+
+#[test]
+fn a_passing_burst_ends_no_watch() {
+    let holders = [watching(40, 8)];
+    assert_eq!(
+        choose(usage(Pressure::Critical, 40, 30), true, &holders),
+        [None]
+    );
+}
+
+#[test]
+fn no_client_reconnects_for_a_negligible_gain() {
+    assert_eq!(
+        choose(usage(Pressure::Full, 70, 0), true, &[idle(1)]),
+        [None]
+    );
+}
+
+#[test]
+fn stalled_calls_are_aborted_only_once_they_keep_others_out() {
+    let uploads = |mib, stalled_for| Holder {
+        passing: mib * MIB,
+        stalled_for,
+        ..Holder::default()
+    };
+    let holders = [
+        uploads(30, Duration::ZERO),
+        uploads(20, RECLAIM_GRACE),
+        uploads(1, RECLAIM_GRACE),
+    ];
+    let usage = usage(Pressure::Full, 1, 51);
+    assert_eq!(choose(usage, false, &holders), [None; 3]);
+    assert_eq!(choose(usage, true, &holders), [None, ABORTED, None]);
+}
+
+#[test]
+fn the_largest_and_newest_holder_loses_its_streams_and_then_its_connection() {
+    let mut holders = [watching(30, 0), watching(30, 0), watching(1, 0)];
+    assert_eq!(
+        choose(usage(Pressure::Full, 61, 0), true, &holders),
+        [None; 3]
+    );
+    let critical = usage(Pressure::Critical, 61, 0);
+    assert_eq!(choose(critical, false, &holders), [None, EVICTED, None]);
+    holders[1].leaving_for = Some(Duration::ZERO);
+    assert_eq!(choose(critical, false, &holders), [None; 3]);
+    holders[1].leaving_for = Some(RECLAIM_GRACE);
+    assert_eq!(choose(critical, false, &holders), [None, ABORTED, None]);
+}
+
+#[test]
+fn a_measurement_that_stays_high_does_not_evict_every_client() {
+    let holders = [watching(30, 0), watching(1, 0)];
+    assert_eq!(
+        choose(usage(Pressure::Critical, 31, 0), true, &holders),
+        [None; 2]
+    );
+}
