@@ -33,6 +33,16 @@ pub async fn send(
     Ok(response)
 }
 
+/// The sum of the series at `address` whose lines start with `prefix`. There must be at least one.
+pub async fn metric(address: &str, prefix: &str) -> Result<u64> {
+    let metrics = get(address, "/metrics").await?;
+    let lines = metrics.lines().filter(|line| line.starts_with(prefix));
+    let values = lines.filter_map(|line| line.rsplit_once(' ')?.1.parse::<u64>().ok());
+    values
+        .reduce(u64::saturating_add)
+        .with_context(|| format!("{prefix} is missing"))
+}
+
 /// Requests `path` without TLS.
 pub async fn get(address: &str, path: &str) -> Result<String> {
     let stream = TcpStream::connect(address).await?;

@@ -1,7 +1,7 @@
 //! Clients that load a server and use little CPU themselves. Each sends prepared bytes on a connection
 //! of its own, and discards the responses at a given pace.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -107,11 +107,25 @@ impl Script {
     /// Opens a stream with `watchers` watchers of `prefix`. A `revision` of 0 watches from now on.
     #[must_use]
     pub fn watch(prefix: &str, revision: i64, watchers: usize) -> Self {
+        Self::watch_streams(prefix, revision, watchers, 1)
+    }
+
+    /// Opens `streams` streams like that of [`Script::watch`].
+    #[must_use]
+    pub fn watch_streams(prefix: &str, revision: i64, watchers: usize, streams: usize) -> Self {
         let mut create = prefix_request(prefix);
         let mut request = Vec::new();
         int64::encode(3, &revision, &mut create);
         bytes::encode(1, &create, &mut request);
-        Self::grpc("Watch/Watch", &vec![request; watchers], 1)
+        Self::grpc("Watch/Watch", &vec![request; watchers], streams)
+    }
+
+    /// Opens `streams` keep-alive streams, each of which renews `lease` once.
+    #[must_use]
+    pub fn keep_alives(lease: i64, streams: usize) -> Self {
+        let mut request = Vec::new();
+        int64::encode(1, &lease, &mut request);
+        Self::grpc("Lease/LeaseKeepAlive", &[request], streams)
     }
 
     /// Streams all keys of `prefix`.
@@ -143,6 +157,26 @@ impl Script {
         stream.flush().await?;
         sleep(pause).await;
         Ok(read_streams(stream, calls, Pace::Greedy, &AtomicU64::default()).await?)
+    }
+
+    /// Makes the gRPC calls on a new connection, and waits until `answers` of them have a message or
+    /// have ended. The connection must not be read as HTTP/2 afterwards.
+    pub async fn open(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+        answers: usize,
+    ) -> std::io::Result<()> {
+        stream.write_all(&self.bytes).await?;
+        stream.flush().await?;
+        let mut reader = BufReader::new(stream);
+        let mut answered = HashSet::new();
+        while answered.len() < answers {
+            let frame = skip_frame(&mut reader, Pace::Greedy, &AtomicU64::default()).await?;
+            if frame.data_bytes > 0 || frame.ends_stream {
+                answered.insert(frame.stream);
+            }
+        }
+        Ok(())
     }
 
     /// Sends a put without its last `unsent` bytes. Unless that is 0, the request never completes.
@@ -191,7 +225,7 @@ impl Script {
             for chunk in body.chunks(HTTP2_FRAME_BYTES) {
                 frame(&mut out, DATA, 0, stream, chunk);
             }
-            if !method.starts_with("Watch") {
+            if !matches!(method, "Watch/Watch" | "Lease/LeaseKeepAlive") {
                 frame(&mut out, DATA, END_STREAM, stream, &[]);
             }
         }
@@ -274,21 +308,39 @@ async fn read_streams(
     let mut sizes: HashMap<[u8; 4], u64> = HashMap::new();
     let mut smallest = u64::MAX;
     let mut reader = BufReader::with_capacity(4 * SLOW_READ_BYTES, reader);
-    let mut head = [0; 9];
     while open > 0 {
-        reader.read_exact(&mut head).await?;
-        let [a, b, c, kind, flags, stream @ ..] = head;
-        let length = u32::from_be_bytes([0, a, b, c]);
-        skip(&mut reader, length.into(), pace, received).await?;
-        let is_trailers = kind == HEADERS && flags & END_STREAM != 0;
-        if kind == DATA {
-            *sizes.entry(stream).or_default() += u64::from(length);
-        } else if is_trailers || kind == RST_STREAM {
-            smallest = smallest.min(sizes.get(&stream).copied().unwrap_or(0));
+        let frame = skip_frame(&mut reader, pace, received).await?;
+        let size = sizes.entry(frame.stream).or_default();
+        *size += frame.data_bytes;
+        if frame.ends_stream {
+            smallest = smallest.min(*size);
             open -= 1;
         }
     }
     Ok(smallest)
+}
+
+struct SkippedFrame {
+    stream: [u8; 4],
+    data_bytes: u64,
+    ends_stream: bool,
+}
+
+async fn skip_frame(
+    reader: &mut (impl AsyncRead + Unpin),
+    pace: Pace,
+    received: &AtomicU64,
+) -> std::io::Result<SkippedFrame> {
+    let mut head = [0; 9];
+    reader.read_exact(&mut head).await?;
+    let [a, b, c, kind, flags, stream @ ..] = head;
+    let length = u32::from_be_bytes([0, a, b, c]).into();
+    skip(reader, length, pace, received).await?;
+    Ok(SkippedFrame {
+        stream,
+        data_bytes: if kind == DATA { length } else { 0 },
+        ends_stream: kind == RST_STREAM || (kind == HEADERS && flags & END_STREAM != 0),
+    })
 }
 
 /// Discards `count` bytes, or all that are left.

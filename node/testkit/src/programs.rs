@@ -30,6 +30,15 @@ pub fn etcdutl() -> &'static Path {
     })
 }
 
+/// Returns the path of etcd's client, building it if it is not cached.
+pub fn etcdctl() -> &'static Path {
+    static BINARY: OnceLock<PathBuf> = OnceLock::new();
+    BINARY.get_or_init(|| {
+        let built = find_e2e_binary("etcdctl", "version", "etcdctl version: 3.7.3\n");
+        built.unwrap_or_else(|| build("etcdctl", "e2e/go/etcd", "go.etcd.io/etcd/etcdctl/v3"))
+    })
+}
+
 /// The directory for what tests build or download once.
 ///
 /// # Panics

@@ -31,7 +31,7 @@ fn own_key(step: u64) -> String {
 }
 
 /// A write may time out on a busy machine. The benchmark measures latency.
-fn is_timeout(error: &Error) -> bool {
+pub fn is_timeout(error: &Error) -> bool {
     error.to_string().contains("request timed out")
 }
 
@@ -39,7 +39,7 @@ fn kinds() -> Vec<Kind> {
     let json_watch = format!(r#"{{"create_request":{{{JSON_RANGE},"start_revision":1}}}}"#);
     let json_scan = format!("{{{JSON_RANGE}}}");
     let many_watchers = Kind {
-        // The limit allows 65,536 watchers.
+        // The manual names 65,536 watchers.
         count_max: 1_000,
         ..Kind::reader("streams of 65 watchers", Script::watch("/", 0, 65))
     };

@@ -1,7 +1,8 @@
 //! Runs three nodes, each in a cgroup of 256 MiB, under random mixes of stalled, slow and greedy
 //! clients, up to the documented numbers of connections and watchers. No node may be killed, and a
 //! well-behaved client and a slow one must get the right results. It needs root.
-//! [`ordinary`] checks the opposite: that no limit stops an ordinary load.
+//! [`ordinary`] checks the opposite: that no limit stops an ordinary load. [`pool`] checks both on etcd
+//! nodes that are full of keys.
 //!
 //! | Variable | Meaning |
 //! |---|---|
@@ -12,6 +13,7 @@
 mod cgroup_v2;
 mod etcd;
 mod ordinary;
+mod pool;
 mod zeo;
 
 use std::cell::Cell;
@@ -31,7 +33,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 const LIMIT_MIB: u64 = 256;
-/// The limit allows 2,048. The rest is for the checked clients.
+/// ZEO allows 2,048 under this limit. The rest is for the checked clients.
 const CONNECTIONS: usize = 2_030;
 const DEFAULT_SECONDS: u64 = 25;
 const ROUND: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
 //! Runs seeded ordinary loads against a node and against real etcd or `runzeo`, each in a cgroup of the
-//! same size and with mutual TLS. Whatever the other serves, the node must serve.
+//! same size and with mutual TLS. Whatever the other serves, the node must serve, and no limit may act.
 
 mod loads;
 mod server;
@@ -42,7 +42,11 @@ async fn compare(limit_mib: u64, scale: usize) -> Result<()> {
         let ((node, ours), (_, theirs)) =
             tokio::try_join!(run(Program::Standby), run(Program::Original))?;
         compared += usize::from(theirs.is_ok());
-        let ours = if theirs.is_ok() { ours } else { Ok(()) };
+        let ours = if theirs.is_ok() {
+            ours.and(node.expect_no_reaction().await)
+        } else {
+            Ok(())
+        };
         if let Err(error) = ours.and(node.await_empty_shares().await) {
             eprintln!("{}", node.log());
             failures.push(format!("{load:?}: {error:#}"));

@@ -3,6 +3,7 @@
 mod member_ports;
 mod mock;
 mod process;
+mod quiet_watches;
 mod transport;
 
 use standby_testkit::{LoopbackCluster, Relay, free_port};

@@ -31,20 +31,23 @@ pub enum Load {
     MixedValues,
     /// Distant clients arrive together, while near ones come and go.
     DistantClients,
-    /// More HTTP/1.1 clients leave their connection open than the node has slots.
+    /// HTTP/1.1 clients leave their connection open.
     IdleHttpClients,
+    /// Clients keep a stream for each of their leases, while others have bursts.
+    IdleLeases,
     /// Distant and briefly paused ZEO clients commit and prefetch records of mixed sizes, while others
     /// come and go.
     Zeo,
 }
 
 impl Load {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::RareBursts,
         Self::SimultaneousBursts,
         Self::MixedValues,
         Self::DistantClients,
         Self::IdleHttpClients,
+        Self::IdleLeases,
         Self::Zeo,
     ];
 
@@ -56,10 +59,16 @@ impl Load {
     }
 
     pub async fn run(self, server: &Server, scale: usize, rng: StdRng) -> Result<()> {
+        let _streams = match self {
+            Self::Zeo => Vec::new(),
+            Self::IdleLeases => lasting_streams(server, 15 + 3 * scale).await?,
+            _ => lasting_streams(server, 1).await?,
+        };
         let passing = come_and_go(server, 100 * scale);
         match self {
             Self::RareBursts => rare_bursts(server, 120 * scale, rng).await,
             Self::SimultaneousBursts => simultaneous_bursts(server, 20 + 5 * scale, rng).await,
+            Self::IdleLeases => rare_bursts(server, 5, rng).await,
             Self::MixedValues => mixed_values(server, 40 * scale, rng).await,
             Self::DistantClients => {
                 tokio::try_join!(distant_clients(server, 250 * scale), passing).map(drop)
@@ -85,6 +94,28 @@ async fn expect_served(
     let smallest_response = script.run_once(stream, Duration::ZERO).await?;
     ensure!(smallest_response > 0, "a call was refused");
     Ok(())
+}
+
+/// Opens 100 keep-alive streams and 10 watch streams for each of the `clients`.
+async fn lasting_streams(server: &Server, clients: usize) -> Result<Vec<impl AsyncRead + use<>>> {
+    let lease = server
+        .etcd_client()
+        .await?
+        .lease_grant(3_600, None)
+        .await?
+        .id();
+    let mut connections = Vec::new();
+    for _ in 0..clients {
+        for (script, streams) in [
+            (Script::keep_alives(lease, 100), 100),
+            (Script::watch_streams("/none/", 0, 1, 10), 10),
+        ] {
+            let mut connection = server.grpc().await?;
+            script.open(&mut connection, streams).await?;
+            connections.push(connection);
+        }
+    }
+    Ok(connections)
 }
 
 async fn rare_bursts(server: &Server, clients: usize, mut rng: StdRng) -> Result<()> {

@@ -5,7 +5,7 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use etcd_client::ConnectOptions;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
@@ -163,6 +163,12 @@ impl Server {
 
     pub fn peak_mib(&self) -> Result<u64> {
         standby_testkit::peak_mib(self.process.id())
+    }
+
+    pub async fn expect_no_reaction(&self) -> Result<()> {
+        let reactions = http::metric(&self.other_address, "standby_node_refusals_total").await?;
+        ensure!(reactions == 0, "limits acted {reactions} times");
+        Ok(())
     }
 
     /// Waits until a node that has no clients charges no memory to them.
