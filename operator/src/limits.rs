@@ -4,8 +4,8 @@
 use standby_operator_core::reconciler::limits::API_URGENT_TIMEOUT_MS;
 pub use standby_operator_nodes::clock::{duration, ms};
 
-/// How often a call of the election, a failover or a takeover is sent at most. The attempts are
-/// spread evenly over its timeout.
+/// How often a call of the election, a failover or a takeover is sent within its usual timeout.
+/// With a raised timeout, the attempts go on at the same interval.
 pub const API_ATTEMPTS_MAX: u32 = 4;
 /// How long an idle connection for calls is kept. It is the time between two attempts of a failover
 /// call, so a later attempt gets a connection that is new or has answered since the last one.

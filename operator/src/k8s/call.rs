@@ -61,7 +61,7 @@ impl ApiError {
     /// Whether the API server rejected the request, in which case nothing was written.
     #[must_use]
     pub fn is_rejection(&self) -> bool {
-        matches!(self, Self::Kube { source, .. } if matches!(&**source, kube::Error::Api(_)))
+        matches!(self, Self::Kube { source, .. } if is_rejection(source))
     }
 
     /// Whether the object does not exist.
@@ -101,17 +101,6 @@ impl CallPolicy {
         self.attempts > 1
     }
 
-    /// How many requests to send if the shared timeout is `current`. A raised timeout postpones the
-    /// next call, so this one makes that call's attempts too.
-    fn attempts_within(self, current: Micros) -> u32 {
-        let is_raised = self.priority.is_some() && current > Micros::from_millis(self.timeout_ms);
-        if is_raised && self.is_hedged() {
-            2 * self.attempts
-        } else {
-            self.attempts
-        }
-    }
-
     /// Policy for leader election: the caller sets the timeout, and the call never queues.
     #[must_use]
     pub const fn election(timeout_ms: u64) -> Self {
@@ -123,6 +112,10 @@ impl CallPolicy {
     }
 }
 
+/// Only the timeout ends the attempts of an urgent call, however far it was raised. An etcd without a
+/// leader swallows every write, so only one that is sent after the election succeeds.
+const ATTEMPTS_UNTIL_DEADLINE: u32 = u32::MAX;
+
 /// Policy for background work.
 pub const BACKGROUND: CallPolicy = CallPolicy {
     timeout_ms: API_TIMEOUT_MS,
@@ -132,13 +125,13 @@ pub const BACKGROUND: CallPolicy = CallPolicy {
 /// Policy for the first calls that a new leader makes for each cluster.
 pub const TAKEOVER: CallPolicy = CallPolicy {
     timeout_ms: API_URGENT_TIMEOUT_MS,
-    attempts: limits::API_ATTEMPTS_MAX,
+    attempts: ATTEMPTS_UNTIL_DEADLINE,
     priority: Some(Priority::Takeover),
 };
 /// Policy for calls that a failover waits for.
 pub const FAILOVER: CallPolicy = CallPolicy {
     timeout_ms: API_URGENT_TIMEOUT_MS,
-    attempts: limits::API_ATTEMPTS_MAX,
+    attempts: ATTEMPTS_UNTIL_DEADLINE,
     priority: Some(Priority::Failover),
 };
 
@@ -209,11 +202,9 @@ pub async fn call_hedged<T, F>(
 where
     F: Future<Output = kube::Result<T>>,
 {
-    let interval = ms(policy.timeout_ms) / policy.attempts;
-    let is_final = |result: &kube::Result<T>| matches!(result, Ok(_) | Err(kube::Error::Api(_)));
-    let base = Micros::from_millis(policy.timeout_ms);
-    let attempts = policy.attempts_within(TIMEOUT.lock().current(base, CLOCK.now()));
-    let response = hedge(call, attempts, interval, is_final);
+    let interval = ms(policy.timeout_ms) / limits::API_ATTEMPTS_MAX;
+    let is_final = |result: &kube::Result<T>| result.as_ref().err().is_none_or(is_rejection);
+    let response = hedge(call, policy.attempts, interval, is_final);
     call_api(policy, what, response).await
 }
 
@@ -251,6 +242,12 @@ where
         }
     };
     call_hedged(policy, what, attempt).await
+}
+
+/// A server error may follow a write that etcd still commits, so its outcome is unknown. The exception
+/// is a failed admission webhook, which runs before anything is stored.
+fn is_rejection(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code < 500 || status.message.contains("webhook"))
 }
 
 fn is_conflict(error: &kube::Error) -> bool {

@@ -41,19 +41,46 @@ async fn a_conflict_is_settled_by_a_read_and_does_not_wait_for_a_dead_api_server
     }
 }
 
-#[test]
-fn a_raised_timeout_doubles_the_attempts_of_hedged_calls_that_use_it() {
-    let usual = limits::API_ATTEMPTS_MAX;
-    for (policy, expected) in [
-        (FAILOVER, [usual, 2 * usual]),
-        (BACKGROUND, [1, 1]),
-        (CallPolicy::election(2_000), [usual, usual]),
+#[tokio::test(start_paused = true)]
+async fn a_write_succeeds_within_a_second_of_the_return_of_an_api_that_swallowed_writes() {
+    TIMEOUT
+        .lock()
+        .on_timeout(Micros::from_millis(API_TIMEOUT_MS), CLOCK.now());
+    let returns_at = Instant::now() + ms(5_100);
+    let write = || async {
+        if Instant::now() < returns_at {
+            std::future::pending::<()>().await;
+        }
+        Ok(())
+    };
+    call_hedged(FAILOVER, "write", write).await.unwrap();
+    assert!(returns_at.elapsed() < ms(1_000));
+}
+
+#[tokio::test]
+async fn a_server_error_leaves_the_outcome_of_a_write_unknown() {
+    for (code, message, is_rejection) in [
+        (403, "exceeded quota", true),
+        (500, "failed calling webhook", true),
+        (500, "etcdserver: request timed out", false),
+        (
+            504,
+            "Timeout: request did not complete within the allotted timeout",
+            false,
+        ),
     ] {
-        let timeouts = [policy.timeout_ms, 2 * policy.timeout_ms].map(Micros::from_millis);
-        assert_eq!(
-            timeouts.map(|timeout| policy.attempts_within(timeout)),
-            expected,
-            "{policy:?}"
-        );
+        let mut status = failure(code, "Any");
+        status["message"] = message.into();
+        let client = mock_client(move |_, _, _| Some((code, status.clone())));
+        let leases: Api<Lease> = Api::default_namespaced(client);
+        let create = async {
+            leases
+                .create(&PostParams::default(), &Lease::default())
+                .await
+        };
+        let error = call_api(CallPolicy::election(60_000), "write", create)
+            .await
+            .unwrap_err();
+        assert_eq!(error.is_rejection(), is_rejection, "{error}");
     }
 }
