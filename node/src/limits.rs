@@ -331,3 +331,15 @@ pub const SELFTEST_CALL_MS: u64 = 3_000;
 pub const SELFTEST_WRITE_PAUSE_MS: u64 = 10;
 /// The number of synced writes with which the self-test measures a volume.
 pub const SELFTEST_DISK_WRITES: usize = 15;
+
+/// This many connections are a crowd, if they arrive within the pressure's window or lose their primary.
+pub const CROWD_CONNECTIONS_MIN: usize = 500;
+/// How long a crowd then keeps a node busy.
+pub const CROWD_SETTLES_MS: u64 = 20_000;
+/// Interval at which a follower that stands in for a relay checks that it can serve reads.
+pub const FALLBACK_CHECK_MS: u64 = 1_000;
+/// It moves those clients after a read has waited this long, and again at this interval. A failover is
+/// shorter, and the operator has chosen another node by then.
+pub const FALLBACK_STALLED_MS: u64 = 5_000;
+/// Maximum number of starved relays in a report.
+pub const STARVED_RELAYS_MAX: usize = 64;

@@ -13,8 +13,10 @@
 
 mod counters;
 mod cpu;
+mod crowd;
 mod links;
 mod mtu;
+mod relay;
 mod tcp_info;
 mod window;
 
@@ -29,8 +31,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::counters::{CpuCounters, Quota, Traffic};
 use self::cpu::CpuMeter;
+pub use self::crowd::Crowd;
 use self::links::Links;
 pub use self::mtu::{MtuOutcome, MtuResults};
+pub use self::relay::RelayCounters;
 use self::tcp_info::Segments;
 pub use self::tcp_info::{Endpoints, Sending};
 use self::window::push;
@@ -42,6 +46,8 @@ use crate::replication::Shared;
 pub struct Pressure {
     /// What the MTU probes have found.
     pub mtu: MtuResults,
+    /// Whether many clients are reconnecting.
+    pub crowd: Arc<Crowd>,
     connections: Mutex<Vec<Weak<Connection>>>,
     links: Mutex<Links>,
     report: Mutex<Option<v1::Pressure>>,
@@ -89,6 +95,7 @@ impl Pressure {
         let counters = self.report.lock().clone()?;
         Some(v1::Pressure {
             mtu_probes: self.mtu.report(),
+            crowded: self.crowd.is_present(),
             ..counters
         })
     }
@@ -140,7 +147,7 @@ fn run(pressure: &Pressure, shutdown: &CancellationToken) {
             cpu: CpuCounters::read(root).and_then(|counters| cpu.record(counters, elapsed)),
             links: pressure.read_links(elapsed),
             traffic_bytes_per_second: received.max(sent) / (now - since).as_secs().max(1),
-            mtu_probes: Vec::new(),
+            ..v1::Pressure::default()
         };
         *pressure.report.lock() = Some(report);
     }

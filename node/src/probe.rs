@@ -1,6 +1,7 @@
 //! The probe port: plain HTTP for the kubelet and Prometheus, and role streams for relays. Liveness
 //! never depends on other machines, and readiness reflects the node's role.
 
+mod fallback;
 mod read_delay;
 mod role_stream;
 
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+pub use self::fallback::watch_fallback;
 pub use self::role_stream::{ReportSources, RoleStreams};
 use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;

@@ -112,6 +112,12 @@ async fn serve<I: Interface>(
     let sources = engine.report_sources(&ports);
     let reads = Arc::clone(&sources.read_delay).run(engine.replication());
     tasks.spawn(shutdown.clone().run_until_cancelled_owned(reads));
+    let crowd = Arc::clone(&sources.crowd).run(departures.clone(), role.clone());
+    let watchers = futures::future::join(crowd, probe::watch_fallback(&sources, bypasses.clone()));
+    tasks.spawn_on(
+        shutdown.clone().run_until_cancelled_owned(watchers),
+        control_runtime,
+    );
     if let Some(probe) = ports.probe {
         let probe = move_to_runtime(probe, control_runtime)?;
         let shared = Arc::clone(&engine.shared);
@@ -328,6 +334,7 @@ impl<I: Interface> Engine<I> {
             read_port: ports.read_only.as_ref().and_then(number),
             member_port: Box::new(member_port),
             read_delay: Arc::default(),
+            crowd: Arc::clone(&self.shared.pressure.crowd),
             is_candidate: !self.shared.feed.never_promoted,
             is_readable: Box::new(move || shared.is_readable()),
             is_synchronous: Box::new(is_synchronous),

@@ -329,8 +329,10 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.host }} has no relay of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}."
-          description: The condition RelayReady says whether that host's clients are served without it.
+          summary: "{{ $labels.host }} has no working relay of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}."
+          description: >-
+            The condition RelayReady says whether that host's clients are served without it.
+            If the relay gets too little CPU, raise its request in spec.relay.podTemplate.
       - alert: StandbyRelayFull
         expr: |
           max by (cluster_namespace, cluster_name, host) (

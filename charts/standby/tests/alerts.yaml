@@ -532,8 +532,10 @@ tests:
         exp_alerts:
           - exp_labels: {cluster_namespace: shop, cluster_name: db, host: a, severity: warning}
             exp_annotations:
-              summary: a has no relay of shop/db.
-              description: The condition RelayReady says whether that host's clients are served without it.
+              summary: a has no working relay of shop/db.
+              description: >-
+                The condition RelayReady says whether that host's clients are served without it.
+                If the relay gets too little CPU, raise its request in spec.relay.podTemplate.
               runbook_url: docs/runbook.md#standbyrelaymissing
     promql_expr_test:
       - eval_time: 4m

@@ -2,11 +2,14 @@
 //!
 //! While a host has no relay, the Service `NAME-relay` can lead its clients straight to the primary.
 //! Such a connection would outlast the relay's absence, and then hang if the primary's host went
-//! silent. A node recognizes it by the server name in its TLS handshake, and by a source address
+//! silent. A node recognizes it by the name that it asked for, and by a source address
 //! that is no relay's. It does not know the client's host, so whenever any host gets its relay back,
 //! all such clients reconnect.
+//!
+//! Relays have no connection to the operator. So nodes also pass on which relays lack CPU, and which of
+//! those may be bypassed.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,11 +36,28 @@ pub struct Bypasses(Arc<Inner>);
 struct Inner {
     /// The number of role streams from each relay's address.
     relays: Mutex<HashMap<IpAddr, usize>>,
+    starved_relays: Mutex<BTreeMap<IpAddr, StarvedRelay>>,
+    relays_with_fallback: Mutex<BTreeSet<IpAddr>>,
     /// The hosts that lack their relay, as the operator last named them.
     hosts: Mutex<BTreeSet<String>>,
     followers_replace_relays: AtomicBool,
     relay_returned: Notify,
-    must_reconnect: watch::Sender<()>,
+    must_reconnect: watch::Sender<Cause>,
+}
+
+/// Why the clients that bypass their relay should reconnect.
+#[derive(Clone, Copy, Debug, Default)]
+enum Cause {
+    #[default]
+    RelayReturned,
+    NodeStalled,
+}
+
+/// A relay that gets too little CPU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StarvedRelay {
+    /// Whether it would hand its clients to a fallback.
+    pub wants_bypass: bool,
 }
 
 impl Inner {
@@ -71,12 +91,36 @@ pub struct KnownRelay {
     address: IpAddr,
 }
 
+impl KnownRelay {
+    /// Records whether the relay gets too little CPU.
+    pub fn set_starved(&self, state: Option<StarvedRelay>) {
+        let mut starved = self.bypasses.0.starved_relays.lock();
+        match state {
+            Some(state) => starved.insert(self.address, state),
+            None => starved.remove(&self.address),
+        };
+    }
+
+    /// Whether a node stands in for this starved relay.
+    #[must_use]
+    pub fn has_fallback(&self) -> bool {
+        self.bypasses
+            .0
+            .relays_with_fallback
+            .lock()
+            .contains(&self.address)
+    }
+}
+
 impl Drop for KnownRelay {
     fn drop(&mut self) {
         let mut relays = self.bypasses.0.relays.lock();
         match relays.get_mut(&self.address) {
             Some(streams) if *streams > 1 => *streams -= 1,
-            _ => drop(relays.remove(&self.address)),
+            _ => {
+                relays.remove(&self.address);
+                self.set_starved(None);
+            }
         }
     }
 }
@@ -89,6 +133,29 @@ impl Bypasses {
         *self.0.relays.lock().entry(address).or_default() += 1;
         let bypasses = self.clone();
         KnownRelay { bypasses, address }
+    }
+
+    /// The relays that get too little CPU, by address.
+    #[must_use]
+    pub fn starved_relays(&self) -> BTreeMap<IpAddr, StarvedRelay> {
+        self.0.starved_relays.lock().clone()
+    }
+
+    /// Records the starved relays for which a node stands in.
+    pub fn set_relays_with_fallback(&self, relays: BTreeSet<IpAddr>) {
+        *self.0.relays_with_fallback.lock() = relays;
+    }
+
+    /// Whether the relay's Service leads any host's clients to a follower.
+    #[must_use]
+    pub fn followers_replace_relays(&self) -> bool {
+        self.0.followers_replace_relays.load(Ordering::Relaxed)
+    }
+
+    /// Asks the clients that use this node in place of their relay to reconnect, because it cannot
+    /// serve them.
+    pub fn leave_stalled_node(&self) {
+        self.0.must_reconnect.send_replace(Cause::NodeStalled);
     }
 
     /// Records the hosts whose clients bypass their relay.
@@ -115,13 +182,13 @@ impl Bypasses {
         returned.notified().await;
         loop {
             sleep(SERVICE_UPDATE + service_delay).await;
-            self.0.must_reconnect.send_replace(());
+            self.0.must_reconnect.send_replace(Cause::RelayReturned);
             if timeout(SERVICE_UPDATE_MAX, returned.notified())
                 .await
                 .is_err()
             {
                 if self.0.hosts.lock().is_empty() {
-                    self.0.must_reconnect.send_replace(());
+                    self.0.must_reconnect.send_replace(Cause::RelayReturned);
                 }
                 returned.notified().await;
             }
@@ -132,30 +199,33 @@ impl Bypasses {
     /// address or an alias may stand for any Service, so it counts while followers replace relays.
     #[must_use]
     pub fn is_bypass(&self, server_name: &str, source: IpAddr) -> bool {
-        let may_mean_relay = self.0.followers_replace_relays.load(Ordering::Relaxed)
-            && !names_other_route(server_name);
+        let may_mean_relay = self.followers_replace_relays() && !names_other_route(server_name);
         (names_relay(server_name) || may_mean_relay) && !self.0.is_relay(source)
     }
 
-    /// Resolves when the client that has just asked for `server_name` from `source` should
-    /// reconnect.
-    pub fn must_reconnect(
+    /// Resolves when the client that has just connected from `source` should reconnect. `server_name`
+    /// returns the name that it has asked for, which some clients send only with their first request.
+    pub fn must_reconnect<'a, F: Fn() -> Option<&'a str>>(
         &self,
-        server_name: Option<&str>,
+        server_name: F,
         source: Option<IpAddr>,
-    ) -> impl Future<Output = ()> + use<> {
-        let source = source.filter(|_| server_name.is_some_and(names_relay));
-        let inner = Arc::clone(&self.0);
-        let mut signals = inner.must_reconnect.subscribe();
+    ) -> impl Future<Output = ()> + use<'a, F> {
+        let bypasses = self.clone();
+        let mut signals = self.0.must_reconnect.subscribe();
         async move {
-            while let Some(source) = source
-                && signals.changed().await.is_ok()
-            {
-                if !inner.is_relay(source) {
+            // The sender lives as long as `bypasses`.
+            while signals.changed().await.is_ok() {
+                let cause = *signals.borrow();
+                // An alias may stand for another Service, whose clients gain nothing from a relay's return.
+                let name = server_name()
+                    .filter(|name| matches!(cause, Cause::NodeStalled) || names_relay(name));
+                if name
+                    .zip(source)
+                    .is_some_and(|(name, source)| bypasses.is_bypass(name, source))
+                {
                     return;
                 }
             }
-            std::future::pending::<()>().await;
         }
     }
 }

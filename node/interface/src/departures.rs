@@ -98,6 +98,12 @@ impl Departures {
         .await;
     }
 
+    /// The number of client connections that can be notified.
+    #[must_use]
+    pub fn connections(&self) -> usize {
+        self.sender.receiver_count()
+    }
+
     /// Whether [`Departures::exit`] was called.
     #[must_use]
     pub fn is_exiting(&self) -> bool {

@@ -19,7 +19,7 @@ pub mod tls;
 pub mod units;
 mod writer;
 
-pub use bypasses::{Bypasses, KnownRelay};
+pub use bypasses::{Bypasses, KnownRelay, StarvedRelay};
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::{Departure, Departures};
 pub use interface::{

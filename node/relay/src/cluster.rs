@@ -250,6 +250,23 @@ impl Cluster {
         members.filter(|(_, node, _)| node.is_reachable()).count()
     }
 
+    /// Whether many clients are reconnecting. Moving any would add to their handshakes.
+    pub fn is_crowded(&self) -> bool {
+        self.members()
+            .any(|(_, node, report)| node.is_reachable() && report.crowded)
+    }
+
+    /// Whether a node stands in for this relay. The primary is the likeliest to know the operator's
+    /// latest decision.
+    pub fn has_fallback(&self) -> bool {
+        let primary = self.primary();
+        self.members().any(|(address, node, report)| {
+            report.has_fallback
+                && node.is_reachable()
+                && primary.is_none_or(|primary| primary == address)
+        })
+    }
+
     /// The port at which the nodes serve read-write clients, once one has named it.
     pub fn client_port(&self) -> Option<u16> {
         self.members().find_map(|(_, _, report)| report.client_port)

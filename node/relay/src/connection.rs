@@ -87,17 +87,24 @@ async fn relay(state: &State, client: &TcpStream, route: Route) {
     let Some(upstream) = Box::pin(hold(state, client, route)).await else {
         return pipe::reset(client);
     };
+    let Ok(flow) = state.flows.add(&upstream.server) else {
+        return pipe::reset(client);
+    };
     let connected_at = Instant::now();
     let end = tokio::select! {
         biased;
         () = upstream.registration.must_reset() => End::Broken,
-        end = pipe::run(client, &upstream.server, &state.backlogs) => end,
+        () = flow.lost() => End::Lost,
+        end = pipe::run(client, &upstream.server, &flow, &state.backlogs) => end,
     };
     if route.access == Access::ReadOnly && connected_at.elapsed() < REFUSAL_WITHIN {
         state.record(upstream.node, Event::ReaderRefused);
     }
     if end == End::Evicted && state.count_rejection(Reason::Memory) {
         tracing::warn!("resetting a stalled connection: unread data fills the memory limit");
+    }
+    if end == End::Lost && state.count_rejection(Reason::Unacknowledged) {
+        tracing::warn!(node = %upstream.node, "resetting a connection that loses every packet; check the firewalls on its path");
     }
     if end != End::Closed {
         pipe::reset(client);
@@ -222,7 +229,7 @@ async fn connect(destination: &Destination) -> io::Result<TcpStream> {
     let turn = destination.link.connecting.acquire().await;
     let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(destination.address)).await??;
     drop(turn);
-    pipe::configure(&server)?;
+    pipe::configure_upstream(&server)?;
     // The kernel also accepts connections for a process that is stopped or exiting. A client whose
     // handshake fails there backs off for a second or more.
     destination.link.confirm().await;

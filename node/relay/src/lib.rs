@@ -11,6 +11,8 @@ mod backlog;
 mod cluster;
 mod connection;
 mod discovery;
+mod flows;
+pub mod kernel;
 pub mod limits;
 mod metrics;
 mod options;
@@ -18,6 +20,7 @@ mod pipe;
 mod probe;
 pub mod report;
 mod server;
+mod starvation;
 mod state;
 mod watcher;
 

@@ -1,5 +1,6 @@
 //! Bounds and timeouts of the relay.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Default of `--max-connections`.
@@ -64,6 +65,8 @@ pub const DETOUR_ENDS_AFTER: Duration = Duration::from_secs(10);
 pub const MEMBER_PORTS: usize = 3;
 /// How long a node's read may wait, or the node be quiet, before it counts as stalled.
 pub const STALLED_MEMBER: Duration = Duration::from_millis(1_500);
+/// The same for the read of a node that follows its primary, while a crowd reconnects.
+pub const STALLED_IN_CROWD: Duration = Duration::from_secs(10);
 /// The median duration of reads from which a node counts as slow, if that is also
 /// [`SLOW_MEMBER_FACTOR`] times the primary's.
 pub const SLOW_MEMBER_MS: u64 = 100;
@@ -130,6 +133,30 @@ pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP keepalives, and the interval between them. They free the slot of a vanished
 /// client. `TCP_USER_TIMEOUT` would also end the connection of a slow reader.
 pub const KEEPALIVE: Duration = Duration::from_secs(15);
+/// The interval between unanswered keepalives to a node.
+pub const NODE_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// A connection to a node is reset after this many unanswered retransmissions or probes in a row. The
+/// retransmissions take a little over 3 s, and longer on a slow path.
+pub const UNANSWERED_MAX: u8 = 4;
+/// Interval between checks for that.
+pub const FLOW_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval between readings of the CPU counters.
+pub const CPU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the relay must lack CPU before it reports that.
+pub const STARVED_AFTER: Duration = Duration::from_secs(5);
+/// The most connections that a starved relay moves: those that nodes move within [`GRADUAL_STOP_MS`] at
+/// their usual pace.
+pub const BYPASS_CONNECTIONS_MAX: usize = 3_000;
+/// The time for two failed readiness probes and for the Service's update. Clients that moved sooner could
+/// return to the relay.
+pub const BYPASS_MOVE_AFTER: Duration = Duration::from_secs(7);
+/// Interval at which the move is repeated for clients that did return.
+pub const BYPASS_MOVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a starved relay must have had enough CPU before it counts as healthy, at first and at most.
+pub const RECOVERY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duration::from_mins(16);
+/// The idle CPU from which a host has enough for its relay.
+pub const RECOVERY_IDLE_MILLICORES: u64 = 100;
 
 /// Pause after a failed `accept`.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

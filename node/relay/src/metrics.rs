@@ -12,10 +12,11 @@ pub enum Reason {
     Limit,
     Memory,
     Stalled,
+    Unacknowledged,
 }
 
 /// The label value of each [`Reason`], in order.
-const REASONS: [&str; 7] = [
+const REASONS: [&str; 8] = [
     "silent",
     "replaced",
     "removed",
@@ -23,6 +24,7 @@ const REASONS: [&str; 7] = [
     "limit",
     "memory",
     "stalled",
+    "unacknowledged",
 ];
 
 impl Reason {
@@ -36,6 +38,7 @@ impl Reason {
 pub struct Metrics {
     pub has_primary: bool,
     pub is_cut_off: bool,
+    pub is_starved: bool,
     pub reachable_nodes: usize,
     pub bound_member_ports: usize,
     pub connections: usize,
@@ -63,6 +66,11 @@ impl fmt::Display for Metrics {
                 "standby_relay_primary_unreachable",
                 "1 while followers reach a primary that the relay does not.",
                 usize::from(self.is_cut_off),
+            ),
+            (
+                "standby_relay_starved",
+                "1 while the relay gets too little CPU.",
+                usize::from(self.is_starved),
             ),
             (
                 "standby_relay_reachable_nodes",

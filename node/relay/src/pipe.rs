@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind};
 use std::mem::MaybeUninit;
 use std::net::Shutdown;
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -18,7 +19,11 @@ use tokio::task::coop::has_budget_remaining;
 use tokio::time::timeout;
 
 use crate::backlog::{Backlog, Backlogs};
-use crate::limits::{COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, SOCKET_BUFFER_BYTES};
+use crate::flows::Flow;
+use crate::limits::{
+    COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, NODE_KEEPALIVE_INTERVAL, SOCKET_BUFFER_BYTES,
+    UNANSWERED_MAX,
+};
 
 /// With `MSG_TRUNC`, Linux consumes TCP data without copying it again; see tcp(7).
 const DISCARD_FLAGS: i32 = if cfg!(target_os = "linux") { 0x20 } else { 0 };
@@ -54,6 +59,8 @@ pub enum End {
     Broken,
     /// One side stopped reading, and the memory for its buffers was needed.
     Evicted,
+    /// The node acknowledges nothing on it.
+    Lost,
 }
 
 /// Sets the options of a relayed socket.
@@ -66,6 +73,13 @@ pub fn configure(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))
 }
 
+/// Sets the options of a socket to a node, whose loss an idle client must notice soon.
+pub fn configure_upstream(stream: &TcpStream) -> io::Result<()> {
+    configure(stream)?;
+    let probes = TcpKeepalive::new().with_interval(NODE_KEEPALIVE_INTERVAL);
+    SockRef::from(stream).set_tcp_keepalive(&probes.with_retries(u32::from(UNANSWERED_MAX) + 1))
+}
+
 /// Makes closing the socket send a reset and discard unsent data.
 pub fn reset(stream: &TcpStream) {
     // If this fails, the socket is closed normally.
@@ -73,9 +87,9 @@ pub fn reset(stream: &TcpStream) {
 }
 
 /// Copies in both directions, until both have ended or one has failed.
-pub async fn run(client: &TcpStream, server: &TcpStream, backlogs: &Backlogs) -> End {
-    let up = pin!(copy(client, server, backlogs.add()));
-    let down = pin!(copy(server, client, backlogs.add()));
+pub async fn run(client: &TcpStream, server: &TcpStream, flow: &Flow, backlogs: &Backlogs) -> End {
+    let up = pin!(copy(client, server, &flow.has_sent, backlogs.add()));
+    let down = pin!(copy(server, client, &flow.has_received, backlogs.add()));
     let result = match select(up, down).await.factor_first() {
         (Ok(()), other) => other.await,
         (Err(Broken::Destination), other) => {
@@ -92,14 +106,15 @@ pub async fn run(client: &TcpStream, server: &TcpStream, backlogs: &Backlogs) ->
     }
 }
 
-/// Copies until the end of `from`, and passes that on as a half-close.
+/// Copies until the end of `from`, and passes that on as a half-close. Any data sets `has_data`.
 fn copy(
     from: &TcpStream,
     to: &TcpStream,
+    has_data: &AtomicBool,
     mut backlog: Backlog<'_>,
 ) -> impl Future<Output = Result<(), Broken>> {
     poll_fn(move |cx| {
-        BUFFER.with_borrow_mut(|buffer| poll_copy(cx, from, to, buffer, &mut backlog))
+        BUFFER.with_borrow_mut(|buffer| poll_copy(cx, from, to, has_data, buffer, &mut backlog))
     })
 }
 
@@ -108,6 +123,7 @@ fn poll_copy(
     cx: &mut Context<'_>,
     from: &TcpStream,
     to: &TcpStream,
+    has_data: &AtomicBool,
     buffer: &mut [u8],
     backlog: &mut Backlog<'_>,
 ) -> Poll<Result<(), Broken>> {
@@ -120,6 +136,7 @@ fn poll_copy(
         ready!(writable).map_err(|_| Broken::Destination)?;
         backlog.unblock();
         ready!(from.poll_read_ready(cx)).map_err(|_| Broken::Source)?;
+        has_data.store(true, Ordering::Relaxed);
         let mut source = Poll::Ready(Ok(Source::Drained));
         // `WouldBlock` makes Tokio wait for data that arrives after this call has begun. That saves a
         // system call for each message, which would only find the socket empty.

@@ -118,7 +118,7 @@ impl Probes {
         };
         let target = target.split(' ').next().unwrap_or_default();
         if target == "/readyz?nodes"
-            && let Some(cause) = state.isolation()
+            && let Some(cause) = state.unfitness()
         {
             return (UNAVAILABLE, format!("{cause}\n"));
         }

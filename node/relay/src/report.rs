@@ -21,6 +21,11 @@ pub const GRADUALLY: u8 = 0x07;
 /// The byte that follows a ping while the relay has clients on its member ports. The node then
 /// measures the delays in [`Member`]. Older nodes take it for a ping.
 pub const MEASURE: u8 = 0x06;
+/// The byte that follows a ping while a host's relay gets too little CPU. The node reports that to the
+/// operator. Older nodes take it for a ping.
+pub const STARVED: u8 = 0x08;
+/// The byte that accompanies [`STARVED`] if the relay would hand its clients to a fallback.
+pub const WANTS_BYPASS: u8 = 0x0e;
 /// The name and value of the header with which a node offers role streams.
 pub const FEATURE_HEADER: (&str, &str) = ("standby-role-stream", "1");
 /// The request for a node's readiness. HTTP/1.1 gets through proxies that refuse 1.0.
@@ -59,6 +64,12 @@ pub struct Report {
     pub follows: bool,
     /// How the node serves the clients of member ports, once it does.
     pub member: Option<Member>,
+    /// Whether many clients are connecting to the node or resuming there, which makes any node slow.
+    #[serde(default)]
+    pub crowded: bool,
+    /// Whether a node stands in for the relay that gets this report, which has sent [`WANTS_BYPASS`].
+    #[serde(default)]
+    pub has_fallback: bool,
     /// Whether this report answers a ping.
     pub reply: bool,
 }

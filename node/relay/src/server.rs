@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use standby_slots::Slots;
 use tokio::net::{TcpListener, TcpStream};
@@ -15,8 +15,10 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::Access;
 use crate::connection::Route;
+use crate::kernel::Kernel;
 use crate::limits::{
-    ACCEPT_PAUSE, GRADUAL_STOP_TIMEOUT_MIN_MS, LAST_NOTICE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY,
+    ACCEPT_PAUSE, CPU_CHECK_INTERVAL, FLOW_CHECK_INTERVAL, GRADUAL_STOP_TIMEOUT_MIN_MS,
+    LAST_NOTICE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY,
 };
 use crate::metrics::Reason;
 use crate::options::Options;
@@ -42,9 +44,10 @@ pub struct Listeners {
 /// Relays clients until `terminate` has resolved and they have left, or the
 /// shutdown timeout has passed. It needs a single-threaded runtime of its own; dropping that closes
 /// the remaining connections.
-pub async fn serve(
+pub async fn serve<K: Kernel>(
     options: &Options,
     listeners: Listeners,
+    kernel: K,
     terminate: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let state = Arc::new(State::new(
@@ -56,7 +59,9 @@ pub async fn serve(
     state.count(|metrics| metrics.connections_limit = connections_max);
     let terminating = CancellationToken::new();
     let mut tasks = JoinSet::new();
-    tasks.spawn(watcher::run(Arc::clone(&state)));
+    tasks.spawn(watcher::run(Arc::clone(&state), is_behind_service(options)));
+    tasks.spawn(watch_cpu(Arc::clone(&state), kernel));
+    tasks.spawn(watch_flows::<K>(Arc::clone(&state)));
     for (index, seed) in options.nodes.iter().enumerate() {
         tasks.spawn(discovery::run(Arc::clone(&state), index, seed.clone()));
     }
@@ -95,6 +100,29 @@ pub async fn serve(
         () = shut_down => {}
     }
     Ok(())
+}
+
+/// A sidecar listens on loopback.
+fn is_behind_service(options: &Options) -> bool {
+    !options.listen.ip().is_loopback()
+}
+
+async fn watch_cpu(state: Arc<State>, mut kernel: impl Kernel) {
+    let mut last = Instant::now();
+    loop {
+        sleep(CPU_CHECK_INTERVAL).await;
+        let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
+        if let Some(reading) = kernel.cpu(elapsed) {
+            state.record_cpu(reading);
+        }
+    }
+}
+
+async fn watch_flows<K: Kernel>(state: Arc<State>) {
+    loop {
+        sleep(FLOW_CHECK_INTERVAL).await;
+        state.flows.check::<K>().await;
+    }
 }
 
 /// The ports for clients, as in [`Listeners`].
@@ -188,7 +216,7 @@ impl Clients<'_> {
     async fn drain(&self) {
         tracing::info!(connections = self.tasks.len(), "termination requested");
         let drained = async {
-            if !self.options.listen.ip().is_loopback() {
+            if is_behind_service(self.options) {
                 if self.options.shutdown_timeout_ms >= GRADUAL_STOP_TIMEOUT_MIN_MS {
                     self.state.gradual_stop.cancel();
                 }

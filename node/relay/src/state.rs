@@ -14,8 +14,11 @@ use tokio_util::sync::CancellationToken;
 use crate::address::NodeAddress;
 use crate::backlog::Backlogs;
 use crate::cluster::{Access, Cluster, Event, Lag, Reset};
+use crate::flows::Flows;
+use crate::kernel::CpuReading;
 use crate::limits::{CONNECTING_MAX, WARNING_INTERVAL};
 use crate::metrics::{Metrics, Reason};
+use crate::starvation::{self, Stage, Starvation};
 
 /// Connects a node's watcher with the client connections to that node.
 #[derive(Debug)]
@@ -165,6 +168,7 @@ struct Inner {
     detours: BTreeSet<NodeAddress>,
     /// The slow nodes whose clients have been asked to leave.
     slow: BTreeSet<NodeAddress>,
+    starvation: Starvation,
     metrics: Metrics,
     warned_at: Option<Instant>,
 }
@@ -173,6 +177,7 @@ struct Inner {
 #[derive(Debug)]
 pub struct State {
     pub backlogs: Backlogs,
+    pub flows: Flows,
     /// Canceled when the relay begins to stop, if it has the time to move its clients gradually.
     pub gradual_stop: CancellationToken,
     has_member_ports: bool,
@@ -193,6 +198,7 @@ impl State {
         Self {
             has_member_ports,
             gradual_stop: CancellationToken::new(),
+            flows: Flows::default(),
             backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),
@@ -200,6 +206,7 @@ impl State {
                 unwatched: Vec::new(),
                 detours: BTreeSet::new(),
                 slow: BTreeSet::new(),
+                starvation: Starvation::default(),
                 metrics: Metrics::default(),
                 warned_at: None,
             }),
@@ -217,6 +224,37 @@ impl State {
         self.update(|cluster, now| cluster.record(address, event, now));
     }
 
+    pub fn record_cpu(&self, cpu: CpuReading) {
+        let mut inner = self.inner.lock();
+        let inputs = starvation::Inputs {
+            cpu,
+            connections: inner.metrics.connections,
+            is_crowded: inner.cluster.is_crowded(),
+            has_fallback: inner.cluster.has_fallback(),
+        };
+        let before = inner.starvation.stage();
+        let moves_clients = inner.starvation.record(inputs, Instant::now());
+        let stage = inner.starvation.stage();
+        inner.metrics.is_starved = stage > Stage::Healthy;
+        drop(inner);
+        match (before, stage) {
+            _ if before == stage => {}
+            (Stage::Healthy, _) => {
+                tracing::warn!("the relay gets too little CPU; raise its CPU request");
+            }
+            (_, Stage::Healthy) => tracing::info!("the relay has enough CPU again"),
+            (_, Stage::Bypassed) => tracing::warn!("moving the clients to the fallback"),
+            _ => {}
+        }
+        if moves_clients {
+            self.announce_stop();
+        }
+    }
+
+    pub fn starvation(&self) -> Stage {
+        self.inner.lock().starvation.stage()
+    }
+
     pub fn is_quiet(&self, address: NodeAddress) -> bool {
         self.inner.lock().cluster.is_quiet(address, Instant::now())
     }
@@ -229,7 +267,11 @@ impl State {
             .any(|link| link.has_member_connections())
     }
 
-    pub fn isolation(&self) -> Option<&'static str> {
+    /// Why the relay's Service should not lead to it.
+    pub fn unfitness(&self) -> Option<&'static str> {
+        if self.starvation() == Stage::Bypassed {
+            return Some("too little CPU; the clients use the fallback");
+        }
         self.inner.lock().cluster.isolation(Instant::now())
     }
 

@@ -18,17 +18,28 @@ use crate::limits::{
     HOST_CHECK_TIMEOUT, MESSAGE_BYTES_MAX, PING_INTERVAL, POLL_INTERVAL_HOLDING, REDIAL_PAUSE,
     REPLY_TIMEOUT,
 };
-use crate::report::{GRADUALLY, MEASURE, PING, READINESS_REQUEST, Readiness, Report, STOPPING};
+use crate::report::{
+    GRADUALLY, MEASURE, PING, READINESS_REQUEST, Readiness, Report, STARVED, STOPPING, WANTS_BYPASS,
+};
+use crate::starvation::Stage;
 use crate::state::{Link, State};
 
 type Lines = FramedRead<TcpStream, LinesCodec>;
 
-/// Starts a watcher for each address that the relay learns.
-pub async fn run(state: Arc<State>) {
+/// Starts a watcher for each address that the relay learns. Only a relay that `is_behind_service`
+/// reports its lack of CPU, because the operator knows no others.
+pub async fn run(state: Arc<State>, is_behind_service: bool) {
     loop {
         for link in state.new_links().await {
             let state = Arc::clone(&state);
-            tokio::spawn(Watcher { state, link }.run());
+            tokio::spawn(
+                Watcher {
+                    state,
+                    link,
+                    is_behind_service,
+                }
+                .run(),
+            );
         }
     }
 }
@@ -36,6 +47,7 @@ pub async fn run(state: Arc<State>) {
 struct Watcher {
     state: Arc<State>,
     link: Arc<Link>,
+    is_behind_service: bool,
 }
 
 impl Watcher {
@@ -132,9 +144,15 @@ impl Watcher {
     async fn ping(&self, lines: &mut Lines) -> io::Result<()> {
         let ping = self.link.next_ping();
         let mut message = vec![PING];
+        let stage = self.state.starvation();
+        if self.is_behind_service {
+            message.extend((stage >= Stage::Starved).then_some(STARVED));
+            message.extend((stage >= Stage::WantsBypass).then_some(WANTS_BYPASS));
+        }
         if self.link.take_stop_announcement() {
             message.push(STOPPING);
-            message.extend(self.state.gradual_stop.is_cancelled().then_some(GRADUALLY));
+            let is_gradual = self.state.gradual_stop.is_cancelled() || stage == Stage::Bypassed;
+            message.extend(is_gradual.then_some(GRADUALLY));
         }
         message.extend(self.state.has_member_connections().then_some(MEASURE));
         lines.get_mut().write_all(&message).await?;

@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::size_from;
 use crate::logging::Logging;
+use crate::pressure::RelayCounters;
 
 /// The command's flags.
 #[derive(Debug, Args)]
@@ -121,7 +122,8 @@ async fn serve(options: Options) -> anyhow::Result<()> {
             _ = interrupt.recv() => {}
         }
     };
-    let served = standby_relay::serve(&options, listeners, signaled).await;
+    let served =
+        standby_relay::serve(&options, listeners, RelayCounters::default(), signaled).await;
     served.context("cannot serve --probe-listen")
 }
 

@@ -12,8 +12,25 @@ use standby_store::log::LogReader;
 
 use super::Session;
 use crate::limits::STALL_REPORT_MS;
+use crate::limits::STARVED_RELAYS_MAX;
 
 impl Session {
+    fn pressure(&self) -> Option<v1::Pressure> {
+        let starved = self
+            .bypasses
+            .starved_relays()
+            .into_iter()
+            .take(STARVED_RELAYS_MAX);
+        let starved = starved.map(|(address, relay)| v1::StarvedRelay {
+            address: address.to_string(),
+            wants_bypass: relay.wants_bypass,
+        });
+        Some(v1::Pressure {
+            starved_relays: starved.collect(),
+            ..self.shared.pressure.report()?
+        })
+    }
+
     /// The target of a client's switchover request, if it was made in the current epoch.
     fn wants_switchover_to(&self, status: &CoreStatus) -> String {
         let request = self.shared.clients.wants_switchover.lock().clone();
@@ -58,7 +75,7 @@ impl Session {
                 nodes: stall.nodes.iter().map(Into::into).collect(),
             }),
             sync_latency: status.sync_latency.map(Into::into),
-            pressure: self.shared.pressure.report(),
+            pressure: self.pressure(),
             doubt: refusal.map(ToString::to_string).unwrap_or_default(),
             disk_total_bytes: number(&self.shared.disk.total_bytes),
             disk_free_bytes: number(&self.shared.disk.free_bytes),

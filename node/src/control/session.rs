@@ -143,6 +143,11 @@ impl Session {
                 let taken = taken.and(self.configure_scrub(&push));
                 let hosts = push.hosts_without_relay.iter().cloned();
                 self.bypasses.set_hosts(hosts.collect());
+                let relays = push
+                    .relays_with_fallback
+                    .iter()
+                    .filter_map(|address| address.parse().ok());
+                self.bypasses.set_relays_with_fallback(relays.collect());
                 self.bypasses
                     .set_followers_replace_relays(push.followers_replace_relays);
                 // The view is taken regardless, because it may fence this node (V2).

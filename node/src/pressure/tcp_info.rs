@@ -26,8 +26,8 @@ const MESSAGE_BYTES: usize = 72;
 /// The two addresses of a TCP connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Endpoints {
-    local: SocketAddr,
-    remote: SocketAddr,
+    pub(super) local: SocketAddr,
+    pub(super) remote: SocketAddr,
 }
 
 impl Endpoints {
@@ -87,6 +87,8 @@ pub struct Sending {
     pub unacknowledged_bytes: u32,
     /// The number of retransmitted segments.
     pub retransmitted: u32,
+    /// The retransmissions or window probes in a row that the peer has not answered.
+    pub unanswered: u8,
 }
 
 impl Sending {
@@ -97,7 +99,8 @@ impl Sending {
             Some(Self {
                 segment_bytes: usize::try_from(word(info, 16)?).ok()?, // tcpi_snd_mss
                 unacknowledged_bytes: word(reply, HEADER_BYTES + 60)?, // idiag_wqueue
-                retransmitted: word(info, 100)?,                       // tcpi_total_retrans
+                unanswered: *info.get(2..4)?.iter().max()?, // tcpi_retransmits, tcpi_probes
+                retransmitted: word(info, 100)?,            // tcpi_total_retrans
             })
         })
     }

@@ -59,18 +59,21 @@ impl ReadDelay {
         }
     }
 
+    /// How long the current read has been waiting.
+    pub(super) fn waiting(&self) -> Duration {
+        let since = self.reads.lock().waiting_since;
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     pub(super) fn report(&self, port: u16) -> Member {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let reads = self.reads.lock();
-        let mut durations = Vec::from(reads.durations.clone());
+        let mut durations = Vec::from(self.reads.lock().durations.clone());
         // One slow read must not decide while there are few.
         durations.resize(SAMPLES, Duration::ZERO);
         durations.sort();
         Member {
             port,
-            waiting_ms: reads
-                .waiting_since
-                .map_or(0, |since| millis(since.elapsed())),
+            waiting_ms: millis(self.waiting()),
             median_ms: millis(durations[SAMPLES / 2]),
         }
     }

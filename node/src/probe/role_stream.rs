@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use standby_core::ClusterId;
-use standby_interface::{Bypasses, Departure, Departures, Role, RoleInfo, Slot};
+use standby_interface::{
+    Bypasses, Departure, Departures, KnownRelay, Role, RoleInfo, Slot, StarvedRelay,
+};
 use standby_relay::limits::{GRADUAL_STOP_MS, NODES_MAX};
-use standby_relay::report::{GRADUALLY, MEASURE, Report, STOPPING};
+use standby_relay::report::{GRADUALLY, MEASURE, Report, STARVED, STOPPING, WANTS_BYPASS};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -18,6 +20,7 @@ use tokio::time::timeout;
 use super::read_delay::ReadDelay;
 use crate::limits::{PROBE_CONNECTION_MS, ROLE_STREAMS_FILES_DIVISOR, ROLE_STREAMS_MAX};
 use crate::peers::dialer::Addresses;
+use crate::pressure::Crowd;
 
 /// What a node's reports are made from.
 pub struct ReportSources {
@@ -39,6 +42,8 @@ pub struct ReportSources {
     pub member_port: Box<dyn Fn() -> Option<u16> + Send + Sync>,
     /// How long the requests on those ports wait.
     pub read_delay: Arc<ReadDelay>,
+    /// Whether many clients are reconnecting.
+    pub crowd: Arc<Crowd>,
     /// Whether the node may become primary.
     pub is_candidate: bool,
     /// Returns whether the node has data to serve.
@@ -75,14 +80,14 @@ impl RoleStreams {
         stream.set_nodelay(true)?;
         let mut role = self.sources.role.clone();
         let limit = Duration::from_millis(PROBE_CONNECTION_MS);
+        let relay = self.bypasses.add_relay(stream.peer_addr()?.ip());
         let Ok(_slot) = self.slots.try_acquire() else {
-            return timeout(limit, self.report(&mut stream, &mut role))
+            return timeout(limit, self.report(&mut stream, &relay, &mut role))
                 .await?
                 .map(drop);
         };
         drop(probe_slot);
-        let _relay = self.bypasses.add_relay(stream.peer_addr()?.ip());
-        while timeout(limit, self.report(&mut stream, &mut role)).await?? {}
+        while timeout(limit, self.report(&mut stream, &relay, &mut role)).await?? {}
         Ok(())
     }
 
@@ -90,6 +95,7 @@ impl RoleStreams {
     async fn report(
         &self,
         stream: &mut TcpStream,
+        relay: &KnownRelay,
         role: &mut watch::Receiver<RoleInfo>,
     ) -> io::Result<bool> {
         let mut pings = [0; 64];
@@ -98,6 +104,14 @@ impl RoleStreams {
             read = stream.read(&mut pings) => (true, read? > 0),
             changed = role.changed() => (false, changed.is_ok()),
         };
+        if reply {
+            let wants_bypass = pings.contains(&WANTS_BYPASS);
+            relay.set_starved(
+                pings
+                    .contains(&STARVED)
+                    .then_some(StarvedRelay { wants_bypass }),
+            );
+        }
         if pings.contains(&STOPPING) {
             let departure = if pings.contains(&GRADUALLY) {
                 Departure::Gradual {
@@ -113,7 +127,7 @@ impl RoleStreams {
             self.sources.read_delay.request();
         }
         if is_open {
-            let report = self.describe(&role.borrow_and_update().clone(), reply);
+            let report = self.describe(&role.borrow_and_update().clone(), relay, reply);
             let mut line = serde_json::to_vec(&report)?;
             line.push(b'\n');
             stream.write_all(&line).await?;
@@ -121,7 +135,7 @@ impl RoleStreams {
         Ok(is_open)
     }
 
-    fn describe(&self, info: &RoleInfo, reply: bool) -> Report {
+    fn describe(&self, info: &RoleInfo, relay: &KnownRelay, reply: bool) -> Report {
         let addresses = self.sources.addresses.borrow();
         let peers = addresses.0.iter();
         let peers = peers.filter_map(|node| node.peer.parse::<SocketAddr>().ok());
@@ -142,6 +156,8 @@ impl RoleStreams {
             member: (self.sources.member_port)()
                 .filter(|_| !self.departures.is_exiting())
                 .map(|port| self.sources.read_delay.report(port)),
+            crowded: self.sources.crowd.is_present(),
+            has_fallback: relay.has_fallback(),
             reply,
         }
     }

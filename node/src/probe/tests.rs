@@ -34,6 +34,7 @@ pub(super) fn relays(role: watch::Receiver<RoleInfo>) -> RoleStreams {
         read_port: None,
         member_port: Box::new(|| None),
         read_delay: Arc::default(),
+        crowd: Arc::default(),
         is_candidate: true,
         is_readable: Box::new(|| true),
         is_synchronous: Box::new(|| false),

@@ -563,6 +563,7 @@ impl LoopbackCluster {
             level: self.level,
             may_convert: false,
             hosts_without_relay: Vec::new(),
+            relays_with_fallback: Vec::new(),
             followers_replace_relays: self.followers_replace_relays,
             feed: None,
             scrub: self.scrub.clone(),

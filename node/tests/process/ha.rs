@@ -426,3 +426,25 @@ async fn on_its_client_port_a_follower_forwards_only_for_clients_that_may_mean_t
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_follower_moves_only_the_clients_that_lack_their_relay() -> anyhow::Result<()> {
+    let mut cluster = start::<Client>(3).await;
+    client(&cluster, 2).await;
+    cluster.set_followers_replace_relays(true).await?;
+    let ask = async |stream: &mut TcpStream, host: &str| {
+        let request = format!("GET /version HTTP/1.1\r\nHost: {host}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await?;
+        while timeout(TIMEOUT, stream.read_u8()).await?? != b'}' {}
+        anyhow::Ok(())
+    };
+    let address = cluster.node(2).client_address();
+    let mut bypassing = TcpStream::connect(&address).await?;
+    let mut reader = TcpStream::connect(&address).await?;
+    ask(&mut bypassing, "db-relay").await?;
+    ask(&mut reader, "db-ro").await?;
+    // To the follower, this is the same as a partition.
+    cluster.pause(0)?;
+    timeout(TIMEOUT, bypassing.read_to_end(&mut Vec::new())).await??;
+    ask(&mut reader, "db-ro").await
+}

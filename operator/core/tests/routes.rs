@@ -7,6 +7,7 @@ use standby_operator_core::model::{
 };
 use standby_operator_core::plan::{
     draining_forwarders, followers_replace_relays, forwarders, named_nodes, plan, relay_fallbacks,
+    relays_with_fallback,
 };
 use standby_operator_core::spec::relay::Routing;
 use standby_operator_core::status::status;
@@ -228,6 +229,7 @@ fn with_missing_relays(routing: Routing) -> Observation {
     observation.cluster.relay = Some(RelayFacts {
         routing,
         has_member_ports: false,
+        starved: [].into(),
         uncovered: Some(["a", "b", "c", "d", "windows"].map(host).to_vec()),
         hosts: Some(RelayHosts {
             desired: 9,
@@ -373,5 +375,37 @@ fn a_refused_route_is_reported_but_the_cluster_stays_ready() {
         assert_eq!(state("RelayReady").unwrap(), relay);
         assert_eq!(state("Ready").unwrap(), "True ClusterIsReady");
         assert_eq!(state("Stalled").unwrap(), "False Progressing");
+    }
+}
+
+#[test]
+fn a_starved_relay_steps_aside_only_for_a_fallback_that_no_other_host_needs() {
+    for (routing, missing, can_step_aside, steps_aside, reason) in [
+        (Routing::LocalOrDirect, 0, true, true, "False Starved"),
+        (Routing::LocalOrDirect, 2, true, true, "False HostsNotReady"),
+        (
+            Routing::LocalOrDirect,
+            3,
+            true,
+            false,
+            "False HostsNotReady",
+        ),
+        (Routing::LocalOrDirect, 0, false, false, "False Starved"),
+        (Routing::PreferSameNode, 0, true, true, "False Starved"),
+        (Routing::Local, 0, true, false, "False Starved"),
+    ] {
+        let mut observation = with_missing_relays(routing);
+        let relay = observation.cluster.relay.as_mut().unwrap();
+        relay.uncovered.as_mut().unwrap().truncate(missing);
+        relay.add_starved([10, 0, 0, 9].into(), "0-busy", can_step_aside);
+        let tracker = Tracker::default();
+        assert_eq!(
+            relays_with_fallback(&observation, &tracker),
+            Vec::from_iter(steps_aside.then_some("10.0.0.9"))
+        );
+        assert_eq!(
+            condition(&observation, &tracker, "RelayReady").unwrap(),
+            reason
+        );
     }
 }

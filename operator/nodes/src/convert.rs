@@ -109,6 +109,8 @@ fn pressure(pressure: v1::Pressure) -> Pressure {
         arrived: probes.arrived,
         lost: probes.lost,
     };
+    let starved =
+        |relay: &v1::StarvedRelay| Some((relay.address.parse().ok()?, relay.wants_bypass));
     Pressure {
         cpu: pressure.cpu.map(|cpu| CpuPressure {
             limit: Some(cpu.limit).filter(|limit| *limit > 0),
@@ -120,6 +122,8 @@ fn pressure(pressure: v1::Pressure) -> Pressure {
         links: pressure.links.into_iter().map(link).collect(),
         mtu_probes: pressure.mtu_probes.into_iter().map(probes).collect(),
         traffic_bytes_per_second: pressure.traffic_bytes_per_second,
+        is_crowded: pressure.crowded,
+        starved_relays: pressure.starved_relays.iter().filter_map(starved).collect(),
     }
 }
 

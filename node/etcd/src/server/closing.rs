@@ -60,8 +60,8 @@ pub(super) struct Closing<'a> {
     pub address: Option<SocketAddr>,
     /// Canceled when a new connection needs this one's slot.
     pub eviction: CancellationToken,
-    /// The name in the client's TLS handshake.
-    pub server_name: Option<&'a str>,
+    /// The server that the client asked for.
+    pub server_name: &'a OnceLock<String>,
     /// The authority of its first request.
     pub authority: &'a OnceLock<Authority>,
     /// Notified when a request is rejected because this node is not the primary.
@@ -124,7 +124,7 @@ impl Closing<'_> {
             () = self.generation.closing.cancelled() => Reason::PortClosing,
             _ = port.departures.of(source) => Reason::RelayLeaving,
             () = port.departures.of_node(), if port.serves_member_ports => Reason::MemberLeaving,
-            () = port.bypasses.must_reconnect(self.server_name, source) => Reason::Bypass,
+            () = port.bypasses.must_reconnect(|| self.server_name.get().map(String::as_str), source) => Reason::Bypass,
         }
     }
 

@@ -29,7 +29,6 @@ pub(super) struct Fallback<S> {
 /// One connection's use of the fallback.
 pub(super) struct FallbackRoute<S> {
     fallback: SharedFallback<S>,
-    server_name: Option<String>,
     source: Option<IpAddr>,
     /// The first request decides this. A client with a token counts as one of the HA port, which a
     /// terminating node serves for a little longer.
@@ -37,29 +36,29 @@ pub(super) struct FallbackRoute<S> {
 }
 
 impl<S> FallbackRoute<S> {
-    pub fn new(
-        fallback: SharedFallback<S>,
-        server_name: Option<String>,
-        source: Option<IpAddr>,
-    ) -> Self {
+    pub fn new(fallback: SharedFallback<S>, source: Option<IpAddr>) -> Self {
         Self {
             fallback,
-            server_name,
             source,
             bypass: OnceLock::new(),
         }
     }
 
-    /// The service that takes `request` in place of the port's own.
-    pub fn service<B>(&self, request: &Request<B>) -> Option<&S> {
+    /// The service that takes a request for `server_name` in place of the port's own.
+    pub fn service(&self, server_name: Option<&String>) -> Option<&S> {
         let fallback = self.fallback.get()?;
         let is_follower = || fallback.role.borrow().role == Role::Follower;
         let bypass = self.bypass.get_or_init(|| {
-            let name = self.server_name.as_deref().or(request.uri().host());
-            let name = name.or_else(|| request.headers().get(HOST)?.to_str().ok())?;
-            let stands_in = is_follower() && fallback.bypasses.is_bypass(name, self.source?);
+            let stands_in =
+                is_follower() && fallback.bypasses.is_bypass(server_name?, self.source?);
             stands_in.then(|| fallback.close_signals.current().connections.token())
         });
         (bypass.is_some() && is_follower()).then_some(&fallback.service)
     }
+}
+
+/// The server that `request` names. Java's TLS sends no name that lacks a dot.
+pub(super) fn requested_host<B>(request: &Request<B>) -> Option<&str> {
+    let in_header = || request.headers().get(HOST)?.to_str().ok();
+    request.uri().host().or_else(in_header)
 }

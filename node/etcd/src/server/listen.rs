@@ -29,7 +29,7 @@ use super::coalesce::Coalescing;
 use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
-use super::fallback::{FallbackRoute, SharedFallback};
+use super::fallback::{FallbackRoute, SharedFallback, requested_host};
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
@@ -224,7 +224,10 @@ impl<S: Handler> Connection<S> {
         let peer = established.peer;
         let service = self.service;
         let peer_ip = self.address.map(|address| address.ip());
-        let fallback = FallbackRoute::new(self.fallback, established.server_name.clone(), peer_ip);
+        let fallback = FallbackRoute::new(self.fallback, peer_ip);
+        let server_name = &established
+            .server_name
+            .map_or_else(OnceLock::new, OnceLock::from);
         let slot = Arc::new(self.slot);
         if peer.is_some() {
             slot.identify();
@@ -245,6 +248,9 @@ impl<S: Handler> Connection<S> {
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
             first_request.call_once(|| {
                 slot.identify();
+                if let Some(host) = requested_host(&request) {
+                    server_name.get_or_init(|| host.to_owned());
+                }
                 if request.version() < Version::HTTP_2 {
                     calls.evictable_slot.get_or_init(|| Arc::downgrade(slot));
                 }
@@ -256,7 +262,7 @@ impl<S: Handler> Connection<S> {
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
             }
-            let service = fallback.service(&request).unwrap_or(&service);
+            let service = fallback.service(server_name.get()).unwrap_or(&service);
             respond(service, &calls, request, Arc::clone(&on_reject))
         });
         let io = call::Throttled::new(crate::metrics::count_traffic(io), &shared);
@@ -273,7 +279,7 @@ impl<S: Handler> Connection<S> {
             connection: &shared,
             address: self.address,
             eviction: slot.eviction(),
-            server_name: established.server_name.as_deref(),
+            server_name,
             authority: &authority,
             rejected: &rejected,
         };

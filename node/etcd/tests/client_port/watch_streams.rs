@@ -166,3 +166,19 @@ async fn a_suspended_watcher_and_an_idle_http_client_keep_their_connections() {
     let message = responses.data().await.unwrap().unwrap();
     assert!(WatchResponse::decode(&message[5..]).unwrap().created);
 }
+
+#[tokio::test]
+async fn a_client_that_names_its_relay_only_in_requests_is_sent_back_too() {
+    let options = ServerOptions::default();
+    let bypasses = options.bypasses.clone();
+    tokio::spawn(bypasses.clone().run(Duration::ZERO));
+    bypasses.set_hosts(["host".to_owned()].into());
+    let server = start(Memory::default(), options, None).await;
+    let (calls, connection) = h2::client::handshake(tcp(&server.url).await).await.unwrap();
+    tokio::spawn(connection);
+    let (response, _requests) = begin_call(&calls, "Watch/Watch").await;
+    let events = response.await.unwrap().into_body();
+    bypasses.set_hosts([].into());
+    let status = timeout(TIMEOUT, final_status(events)).await.unwrap();
+    assert_eq!(status.code(), Code::Unavailable);
+}

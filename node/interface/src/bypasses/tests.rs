@@ -28,7 +28,8 @@ async fn only_clients_that_named_the_relay_and_bypassed_it_reconnect() {
         (Some("db-rw.my-relay.svc"), "10.0.0.3"),
         (None, "10.0.0.3"),
     ];
-    let clients = clients.map(|(name, source)| bypasses.must_reconnect(name, source.parse().ok()));
+    let clients =
+        clients.map(|(name, source)| bypasses.must_reconnect(move || name, source.parse().ok()));
     set(&bypasses, &["b"]);
     sleep(2 * SERVICE_DELAY).await;
     let reconnects = clients.map(|client| client.now_or_never().is_some());
@@ -38,7 +39,7 @@ async fn only_clients_that_named_the_relay_and_bypassed_it_reconnect() {
 #[tokio::test(start_paused = true)]
 async fn clients_reconnect_only_after_a_relay_has_returned_to_the_service() {
     let bypasses = started(&["a"]);
-    let client = || Box::pin(bypasses.must_reconnect(Some("db-relay"), "10.0.0.2".parse().ok()));
+    let client = || Box::pin(bypasses.must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok()));
     let mut early = client();
     set(&bypasses, &["a", "b"]);
     sleep(2 * SERVICE_DELAY).await;
@@ -59,7 +60,7 @@ async fn a_client_of_a_late_service_reconnects_unless_a_relay_is_still_missing()
         let bypasses = started(&["a", "b"]);
         set(&bypasses, still_missing);
         sleep(2 * SERVICE_DELAY).await;
-        let client = bypasses.must_reconnect(Some("db-relay"), "10.0.0.2".parse().ok());
+        let client = bypasses.must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok());
         sleep(SERVICE_UPDATE_MAX).await;
         assert_eq!(client.now_or_never().is_some(), reconnects);
     }

@@ -17,7 +17,7 @@ use super::{Cluster, Node};
 use crate::address::NodeAddress;
 use crate::limits::{
     MEDIANS_SETTLE, MEMBER_EXCLUDED_FOR, MEMBER_PORTS, PACING_LEAD, PROMPT_WITHIN,
-    SLOW_MEMBER_FACTOR, SLOW_MEMBER_MS, STALLED_MEMBER,
+    SLOW_MEMBER_FACTOR, SLOW_MEMBER_MS, STALLED_IN_CROWD, STALLED_MEMBER,
 };
 use crate::report::Member;
 
@@ -96,7 +96,12 @@ impl Cluster {
         if report.primary && is_current {
             return None;
         }
-        if node.delay(reference.reported_at)? >= STALLED_MEMBER {
+        let delay = node.delay(reference.reported_at)?;
+        // A crowd loads the nodes unevenly. One that answers and follows its primary is only busy then.
+        if self.is_crowded() && node.is_reachable() && report.follows && delay < STALLED_IN_CROWD {
+            return None;
+        }
+        if delay >= STALLED_MEMBER {
             // The operator replaces a standby that has really stalled.
             let is_standby = report.synchronous && is_current;
             return Some(if is_standby { Lag::Slow } else { Lag::Stalled });

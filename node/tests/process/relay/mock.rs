@@ -1,6 +1,7 @@
 //! A primary whose client port the test serves itself. It is polled, like version 0.1.0.
 
 use std::io::ErrorKind;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use socket2::{SockFilter, SockRef};
@@ -42,10 +43,7 @@ impl MockNode {
 
     /// Makes the kernel drop every packet to the probe port, as if the host were gone.
     pub fn go_silent(&self) {
-        // The classic BPF program `ret #0`.
-        let drop_all = [SockFilter::new(0x06, 0, 0, 0)];
-        let attached = SockRef::from(&*self.probes).attach_filter(&drop_all);
-        attached.expect("attach a filter");
+        drop_packets(&*self.probes);
     }
 
     pub fn come_back(&self) {
@@ -71,6 +69,14 @@ impl MockNode {
     pub async fn connect(&self, relay: &Relay) -> (TcpStream, TcpStream) {
         (greet(relay, 1).await, self.accept(1).await)
     }
+}
+
+/// Makes the kernel drop every packet to `socket`.
+pub fn drop_packets(socket: &impl AsFd) {
+    // The classic BPF program `ret #0`.
+    let drop_all = [SockFilter::new(0x06, 0, 0, 0)];
+    let attached = SockRef::from(socket).attach_filter(&drop_all);
+    attached.expect("attach a filter");
 }
 
 async fn answer_probe(mut stream: TcpStream) -> std::io::Result<()> {

@@ -7,7 +7,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use super::mock::{MockNode, assert_rejected, assert_relays, assert_reset, greet};
+use super::mock::{MockNode, assert_rejected, assert_relays, assert_reset, drop_packets, greet};
 use crate::zeo::client::TIMEOUT;
 
 async fn read_all(stream: &mut TcpStream) -> Vec<u8> {
@@ -147,4 +147,28 @@ async fn an_idle_connection_makes_way_for_a_client() {
     let _client = greet(&relay, 7).await;
     assert_reset(&mut idle).await;
     node.accept(7).await;
+}
+
+#[tokio::test]
+async fn connections_that_lose_every_packet_are_reset_but_not_that_of_a_slow_reader() {
+    let (node, relay) = MockNode::with_relay(&[]).await;
+    let (mut uploader, mut slow_reader) = node.connect(&relay).await;
+    let upload = tokio::spawn(async move { uploader.write_all(&vec![7; 32 << 20]).await });
+    let (mut writer, writers_server) = node.connect(&relay).await;
+    let (mut watcher, mut watchers_server) = node.connect(&relay).await;
+    assert_relays(&mut watcher, &mut watchers_server).await;
+    drop_packets(&writers_server);
+    drop_packets(&watchers_server);
+    let began = std::time::Instant::now();
+    writer.write_u8(2).await.expect("send");
+    for (name, client) in [("writer", &mut writer), ("watcher", &mut watcher)] {
+        assert_reset(client).await;
+        eprintln!("the {name} was reset after {:.1?}", began.elapsed());
+    }
+    let resets = relay
+        .metric(r#"resets_total{reason="unacknowledged"}"#)
+        .await;
+    assert_eq!(resets.expect("scraped"), 1);
+    assert_eq!(read_all(&mut slow_reader).await.len(), 32 << 20);
+    upload.await.expect("no panic").expect("sent");
 }

@@ -82,7 +82,7 @@ impl Acceptor {
                 else {
                     return;
                 };
-                let relay_returns = bypasses.must_reconnect(server_name.as_deref(), source);
+                let relay_returns = bypasses.must_reconnect(|| server_name.as_deref(), source);
                 let connection =
                     server.serve_connection(stream, access, peer, &slot, flags.in_transaction);
                 let mut connection = pin!(connection);

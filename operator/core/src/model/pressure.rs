@@ -1,5 +1,8 @@
 //! What a node's kernel counts about its CPU and its network.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
 use standby_core::Micros;
 
 use crate::limits;
@@ -16,6 +19,10 @@ pub struct Pressure {
     pub mtu_probes: Vec<MtuProbes>,
     /// The bytes that the pod sends or receives per second, whichever is more.
     pub traffic_bytes_per_second: u64,
+    /// Whether hundreds of clients have just connected or lost their primary.
+    pub is_crowded: bool,
+    /// The relays that get too little CPU, and whether each would hand its clients to a fallback.
+    pub starved_relays: BTreeMap<IpAddr, bool>,
 }
 
 /// How much CPU a node gets, and could get. Rates are in millicores.

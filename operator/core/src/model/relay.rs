@@ -1,5 +1,8 @@
 //! The per-host relay as the API server reports it.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
 use crate::spec::relay::Routing;
 
 /// The state of the relay that `spec.relay` asks for.
@@ -13,9 +16,32 @@ pub struct RelayFacts {
     pub uncovered: Option<Vec<HostWithoutRelay>>,
     /// `None` until Kubernetes has processed the `DaemonSet`.
     pub hosts: Option<RelayHosts>,
+    /// The hosts of the relays that get too little CPU, by the relay's address.
+    pub starved: BTreeMap<IpAddr, String>,
 }
 
 impl RelayFacts {
+    /// Records that the relay at `address` gets too little CPU. If it `can_step_aside`, its host needs a
+    /// fallback, like one without a relay.
+    pub fn add_starved(&mut self, address: IpAddr, host: &str, can_step_aside: bool) {
+        self.starved.insert(address, host.to_owned());
+        let needs_fallback = can_step_aside && self.routing != Routing::Local;
+        let Some(uncovered) = self.uncovered.as_mut().filter(|_| needs_fallback) else {
+            return;
+        };
+        match uncovered.iter_mut().find(|other| other.name == host) {
+            Some(known) if known.absence == RelayAbsence::Failed => {
+                known.absence = RelayAbsence::SteppedAside;
+            }
+            Some(_) => {}
+            None => uncovered.push(HostWithoutRelay {
+                absence: RelayAbsence::Starved,
+                name: host.to_owned(),
+            }),
+        }
+        uncovered.sort();
+    }
+
     /// The names of the hosts that have no ready relay, for the reasons that `wanted` accepts.
     pub fn uncovered_hosts(&self, wanted: fn(RelayAbsence) -> bool) -> impl Iterator<Item = &str> {
         let all = self.uncovered.iter().flatten();
@@ -45,11 +71,22 @@ pub enum RelayAbsence {
     Pending,
     /// The `DaemonSet` does not select the host.
     NotSelected,
+    /// Its relay gets too little CPU, and has handed its clients to a fallback. It takes them back if a
+    /// host that has no relay at all needs that.
+    SteppedAside,
+    /// Its relay gets too little CPU, and serves until the host has a fallback.
+    Starved,
     /// The host itself is not ready.
     HostNotReady,
 }
 
 impl RelayAbsence {
+    /// Whether the host's relay serves its clients unless they have a fallback.
+    #[must_use]
+    pub fn is_starved(self) -> bool {
+        matches!(self, Self::SteppedAside | Self::Starved)
+    }
+
     /// Whether the host works, and should have a relay.
     #[must_use]
     pub fn is_fault(self) -> bool {

@@ -37,7 +37,7 @@ pub use crate::rules::candidates::CandidateVerdict;
 pub use crate::rules::damage::Delay;
 pub use crate::rules::groups::Member;
 pub use crate::rules::relay::{
-    Fallback, RelayFallbacks, followers_replace_relays, relay_fallbacks,
+    Fallback, RelayFallbacks, followers_replace_relays, relay_fallbacks, relays_with_fallback,
 };
 pub use crate::rules::rollout::RolloutStep;
 use crate::rules::rollout::trial;

@@ -10,8 +10,9 @@ use crate::limits::LEVEL_FIRST;
 use crate::model::{Action, Observation};
 use crate::resources::view::loss_summary;
 use crate::rules::damage;
-use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay};
+use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay, relays_with_fallback};
 use crate::rules::site::own_nodes;
+use crate::tracker::Tracker;
 
 /// The commands that a plan has for the cluster's nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub struct NodeCommands {
     pub hosts_without_relay: Vec<String>,
     /// Whether `NAME-relay` may lead clients to followers.
     pub followers_replace_relays: bool,
+    /// The addresses of the starved relays that may step aside.
+    pub relays_with_fallback: Vec<String>,
     /// The nodes that get no commands, because it is unknown whether they support the feed. A push
     /// without it would make them forget their sources.
     unreported: BTreeSet<String>,
@@ -49,7 +52,7 @@ pub struct NodeCommands {
 
 impl NodeCommands {
     /// `None` if the plan pushes no view, in which case the streams keep their current commands.
-    pub(super) fn from_round(round: &Round) -> Option<Self> {
+    pub(super) fn from_round(round: &Round, tracker: &Tracker) -> Option<Self> {
         let Round { observation, plan } = round;
         let actions = || plan.actions.iter().map(|planned| &planned.action);
         let (await_nodes, previous_stopped) = actions().find_map(|action| match action {
@@ -83,6 +86,7 @@ impl NodeCommands {
             hash_revision: damage::hash_revision(observation),
             hosts_without_relay: hosts_awaiting_relay(observation),
             followers_replace_relays: followers_replace_relays(observation),
+            relays_with_fallback: relays_with_fallback(observation, tracker),
             unreported: unreported.map(|(name, _)| name.clone()).collect(),
             never_promoted: observation.replicas.keys().cloned().collect(),
             view,

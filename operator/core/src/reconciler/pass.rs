@@ -18,6 +18,7 @@ use super::{Reconciler, limits};
 use crate::model::{Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
+use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Impact, Writer};
 
 /// The input that a pass is waiting for.
@@ -206,7 +207,7 @@ impl Reconciler {
         self.spec.record_trials(&plan);
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
-        let commands = NodeCommands::from_round(&round);
+        let commands = NodeCommands::from_round(&round, &self.tracker);
         self.effects
             .extend(commands.map(Box::new).map(Effect::CommandNodes));
         for family in address_families(&round.observation, slices) {
@@ -422,6 +423,15 @@ impl Reconciler {
 
     fn emit_plan_events(&mut self, plan: &Plan) {
         self.emit_spec_error();
+        if self
+            .spec
+            .specified()
+            .is_some_and(ValidatedCluster::lacks_cpu_request)
+        {
+            let message = "spec.resources has no CPU request, so the nodes get almost no CPU on a busy host, \
+                           and failovers take longer; set spec.resources.requests.cpu";
+            self.emit_all([&Event::new(EventReason::NoCpuRequest, message)]);
+        }
         self.emit_all(&plan.events);
     }
 

@@ -98,6 +98,21 @@ pub fn hosts_awaiting_relay(observation: &Observation) -> Vec<String> {
         .collect()
 }
 
+/// The addresses of the starved relays that may step aside, because a node stands in for them.
+#[must_use]
+pub fn relays_with_fallback(observation: &Observation, tracker: &Tracker) -> Vec<String> {
+    let fallbacks = relay_fallbacks(observation, tracker).unwrap_or_default();
+    let starved = observation
+        .cluster
+        .relay
+        .iter()
+        .flat_map(|relay| &relay.starved);
+    starved
+        .filter(|(_, host)| fallbacks.serves(host))
+        .map(|(address, _)| address.to_string())
+        .collect()
+}
+
 /// Whether more hosts lack a relay than the primary can serve, so that followers serve the others.
 #[must_use]
 pub fn followers_replace_relays(observation: &Observation) -> bool {

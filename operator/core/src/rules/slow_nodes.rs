@@ -151,6 +151,10 @@ pub(crate) fn move_from(
     if role == Role::Primary && !cluster.automatic {
         return Err("failover.mode is Manual".into());
     }
+    let mut reports = observation.live_reports();
+    if !finding.is_black_hole() && reports.any(|report| report.pressure.is_crowded) {
+        return Err("many clients are reconnecting, which slows any node".into());
+    }
     let new = new.ok_or_else(|| {
         let obstacle = finding
             .shortage

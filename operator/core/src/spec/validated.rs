@@ -180,6 +180,15 @@ pub struct ValidatedCluster {
 }
 
 impl ValidatedCluster {
+    /// Whether `resources` replaces the default requests without naming CPU. Kubernetes takes a missing
+    /// request from the limit.
+    #[must_use]
+    pub fn lacks_cpu_request(&self) -> bool {
+        let mut amounts = self.resources.requests.iter().chain(&self.resources.limits);
+        self.resources != ResourceRequirements::default()
+            && !amounts.any(|amounts| amounts.contains_key("cpu"))
+    }
+
     /// The properties of the cluster's interface.
     #[must_use]
     pub fn profile(&self) -> &'static Profile {

@@ -1,6 +1,8 @@
 //! What the status says of the relays: the reason and message of `RelayReady`, and the hosts that
 //! lack one.
 
+use std::collections::BTreeSet;
+
 use standby_api::v1alpha1::reasons::RelayReason;
 use standby_api::{addresses, names};
 
@@ -49,14 +51,22 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
         "{} of {} selected hosts have a ready relay",
         hosts.ready, hosts.desired
     );
-    let effects = effects_on_clients(inputs, facts);
+    let effects = effects_on_clients(inputs, facts) + &starvation(facts);
+    let has_failure = facts
+        .uncovered_hosts(RelayAbsence::is_fault)
+        .next()
+        .is_some();
+    let stepped_aside = facts.uncovered_hosts(|absence| absence == RelayAbsence::SteppedAside);
+    let isolated = hosts.isolated.saturating_sub(stepped_aside.count());
     if hosts.desired == 0 {
         let message = format!("spec.relay.podTemplate selects no host{effects}");
         (RelayReason::NoHosts, message)
-    } else if hosts.ready < hosts.desired && hosts.isolated > 0 {
+    } else if !(facts.starved.is_empty() || (has_failure && hosts.ready < hosts.desired)) {
+        (RelayReason::Starved, format!("{summary}{effects}"))
+    } else if hosts.ready < hosts.desired && isolated > 0 {
         let message = format!(
             "the relays on {} of {} hosts reach no node{}{effects}",
-            hosts.isolated,
+            isolated,
             hosts.desired,
             isolation_advice(inputs.observation)
         );
@@ -75,6 +85,16 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
     }
 }
 
+fn starved_hosts(facts: &RelayFacts) -> BTreeSet<&str> {
+    facts.starved.values().map(String::as_str).collect()
+}
+
+fn starvation(facts: &RelayFacts) -> String {
+    let remedy =
+        "have a relay that gets too little CPU: raise its CPU request in spec.relay.podTemplate";
+    clause(&Vec::from_iter(starved_hosts(facts)), remedy)
+}
+
 /// A host whose relay is ready, but may not get all of its new connections yet.
 fn still_bypassed<'a>(inputs: Inputs<'a>, facts: &RelayFacts) -> Option<&'a str> {
     let mut bypassed = inputs.tracker.bypassed_hosts.at(inputs.moment.now);
@@ -87,8 +107,14 @@ pub(super) fn hosts_without_relay(observation: &Observation) -> Vec<String> {
     let is_short =
         |facts: &&RelayFacts| facts.hosts.is_none_or(|hosts| hosts.ready < hosts.desired);
     let relay = observation.cluster.relay.iter().filter(is_short);
-    relay
+    let missing: Vec<&str> = relay
         .flat_map(|facts| facts.uncovered_hosts(RelayAbsence::is_fault))
+        .collect();
+    let starved = observation.cluster.relay.iter().flat_map(starved_hosts);
+    missing
+        .iter()
+        .copied()
+        .chain(starved.filter(|host| !missing.contains(host)))
         .take(HOSTS_WITHOUT_RELAY_LISTED_MAX)
         .map(str::to_owned)
         .collect()
@@ -97,8 +123,12 @@ pub(super) fn hosts_without_relay(observation: &Observation) -> Vec<String> {
 /// Names the hosts without a ready relay, by what their clients get. Each clause starts with `; `.
 fn effects_on_clients(inputs: Inputs<'_>, facts: &RelayFacts) -> String {
     let fallbacks = relay_fallbacks(inputs.observation, inputs.tracker).unwrap_or_default();
-    let (direct, others): (Vec<&str>, Vec<&str>) =
-        (facts.uncovered_hosts(|_| true)).partition(|host| fallbacks.serves(host));
+    let direct = facts
+        .uncovered_hosts(|_| true)
+        .filter(|host| fallbacks.serves(host));
+    let direct: Vec<&str> = direct.collect();
+    let others = facts.uncovered_hosts(|absence| !absence.is_starved());
+    let others: Vec<&str> = others.filter(|host| !direct.contains(host)).collect();
     let effect_on_others = if facts.routing == Routing::PreferSameNode {
         "go through another host".to_owned()
     } else {

@@ -194,7 +194,7 @@ fn a_starved_primary_is_slow_only_if_another_node_could_get_far_more() {
 #[test]
 fn a_lossy_primary_moves_only_if_the_link_between_its_successors_is_clean() {
     let unknown = "no link between other nodes is known to be better";
-    let cases: [(Change, _); 11] = [
+    let cases: [(Change, _); 12] = [
         (|_| {}, Some(MOVES)),
         // One of the links loses in the other direction.
         (
@@ -223,6 +223,10 @@ fn a_lossy_primary_moves_only_if_the_link_between_its_successors_is_clean() {
         (
             |observation| observation.report_of(1).pressure.traffic_bytes_per_second = 8 << 20,
             Some("its own traffic may be the cause, and would follow the role"),
+        ),
+        (
+            |observation| observation.report_of(2).pressure.is_crowded = true,
+            Some("many clients are reconnecting, which slows any node"),
         ),
         // In each of these, one follower's host may be to blame.
         (|observation| link(observation, (3, 1), 0, 1_000), None),

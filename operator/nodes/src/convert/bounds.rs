@@ -40,6 +40,10 @@ pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
             .pressure
             .as_ref()
             .map(|pressure| pressure.links.len().max(pressure.mtu_probes.len())),
+        report
+            .pressure
+            .as_ref()
+            .map(|pressure| pressure.starved_relays.len()),
         scrub.map(|scrub| scrub.findings.len().max(scrub.answered.len())),
         feed.map(|feed| feed.subscribers.len()),
     ];

@@ -194,6 +194,16 @@ impl Actor {
         );
         observe::mark_movable(hosts, &self.volumes, &cluster, &mut nodes);
         self.observe_streams(&cluster, &facts.thresholds, &mut nodes);
+        if let Some(relay) = &mut facts.relay {
+            let moves_clients = cluster.profile().forwarding_port.is_some();
+            observe::starved_relays(
+                &self.context.caches,
+                &self.key,
+                nodes.values(),
+                moves_clients,
+                relay,
+            );
+        }
         let wall = self.context.clock.moment().wall;
         let mut observation = self.reconciler.observation(facts, nodes, wall);
         self.context

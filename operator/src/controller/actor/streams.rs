@@ -94,6 +94,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         may_convert: commands.may_convert.as_deref() == Some(node),
         hosts_without_relay: commands.hosts_without_relay.clone(),
         followers_replace_relays: commands.followers_replace_relays,
+        relays_with_fallback: commands.relays_with_fallback.clone(),
         feed: commands.feed.get(node).map(feed_config),
         scrub: Some(v1::ScrubConfig {
             interval_seconds: cluster.scrub.interval_seconds,

@@ -34,7 +34,7 @@ pub use backup::task_pods;
 pub use hosts::mark_movable;
 pub use name_owner::name_conflict;
 pub use orphans::{Orphan, orphans};
-pub use relay::relays;
+pub use relay::{relays, starved_relays};
 pub use volumes::Volumes;
 
 /// The PVC annotation that names the host for which the volume was provisioned.

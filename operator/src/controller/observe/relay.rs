@@ -1,11 +1,12 @@
-//! Finds the hosts that have no ready relay.
+//! Finds the hosts that have no ready relay, or a starved one.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint};
 use kube::ResourceExt;
-use standby_operator_core::model::{HostWithoutRelay, RelayAbsence, RelayFacts};
+use standby_operator_core::model::{HostWithoutRelay, NodeFacts, RelayAbsence, RelayFacts};
 
 use super::hosts::is_selected;
 use crate::k8s::cache::Caches;
@@ -35,6 +36,43 @@ pub fn relays(caches: &Caches, key: &Key, is_hibernated: bool, facts: &mut Relay
     let template = spec.and_then(|spec| spec.template.spec.as_ref());
     let pods = caches.relays.pods(key);
     facts.uncovered = pods.map(|pods| uncovered(caches.hosts(), template, &pods));
+}
+
+/// Finds the hosts of the relays that the `nodes` report as starved. Only if the interface `moves_clients`
+/// without a failed request can such a relay step aside.
+pub fn starved_relays<'a>(
+    caches: &Caches,
+    key: &Key,
+    nodes: impl Iterator<Item = &'a NodeFacts>,
+    moves_clients: bool,
+    facts: &mut RelayFacts,
+) {
+    let reports = nodes.filter_map(NodeFacts::live);
+    let reported: HashMap<_, _> = reports
+        .flat_map(|report| &report.pressure.starved_relays)
+        .collect();
+    if reported.is_empty() {
+        return;
+    }
+    for pod in caches.relays.pods(key).unwrap_or_default() {
+        let host = pod.spec.as_ref().and_then(intended_host);
+        let (Some(host), Some(status), None) =
+            (host, &pod.status, &pod.metadata.deletion_timestamp)
+        else {
+            continue;
+        };
+        let further = status.pod_ips.iter().flatten().map(|address| &address.ip);
+        for address in status
+            .pod_ip
+            .iter()
+            .chain(further)
+            .filter_map(|ip| ip.parse::<IpAddr>().ok())
+        {
+            if let Some(wants_bypass) = reported.get(&address) {
+                facts.add_starved(address, host, moves_clients && **wants_bypass);
+            }
+        }
+    }
 }
 
 /// Without a `template`, every host should have a relay.

@@ -155,3 +155,24 @@ fn the_standby_is_the_reference_while_the_primary_is_out_of_reach() {
     assert_eq!(f.member_reset(3), Some(Reset::Stalled));
     assert_eq!(f.ports(), "- 2 -");
 }
+
+#[test]
+fn a_working_node_keeps_its_clients_while_a_crowd_reconnects() {
+    for (follows, waiting_ms, ports) in [
+        (true, 0, "1 2 3"),
+        (true, 5_000, "1 2 3"),
+        (true, 10_000, "1 2 -"),
+        (false, 1_500, "1 2 -"),
+    ] {
+        let mut f = Fixture::bound();
+        f.report(
+            3,
+            Report {
+                crowded: true,
+                follows,
+                ..member(3, waiting_ms, 900)
+            },
+        );
+        assert_eq!(f.ports(), ports);
+    }
+}

@@ -141,6 +141,8 @@ string_enum! {
         HashMismatch = "HashMismatch",
         /// The volumes cannot move to the storage class in the spec.
         VolumeReplacementBlocked = "VolumeReplacementBlocked",
+        /// `spec.resources` gives the nodes no CPU request.
+        NoCpuRequest = "NoCpuRequest",
     }
 }
 
@@ -178,6 +180,7 @@ impl EventReason {
             | Self::ActionNeeded
             | Self::WaitingForHost
             | Self::ApiServerSlow
+            | Self::NoCpuRequest
             | Self::ViewRecovered
             | Self::DataLossAccepted
             | Self::FailoverThrottled

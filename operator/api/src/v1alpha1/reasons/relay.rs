@@ -19,5 +19,7 @@ string_enum! {
         NodesUnreachable = "NodesUnreachable",
         /// The relays run in the clients' pods, so the operator runs none.
         Sidecar = "Sidecar",
+        /// A relay gets too little CPU.
+        Starved = "Starved",
     }
 }
