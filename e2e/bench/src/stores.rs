@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::ListParams;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use tokio::time::sleep;
 
 use crate::members::Members;
@@ -119,6 +120,11 @@ pub(crate) trait Store {
 
 /// A benchmark that runs on any store.
 pub(crate) trait Comparison {
+    /// The CPU request of each node and relay, in place of their defaults.
+    fn cpu_request(&self) -> Option<&str> {
+        None
+    }
+
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()>;
 
     /// Creates, measures and removes each store in turn.
@@ -138,7 +144,9 @@ pub(crate) trait Comparison {
                 Box::pin(with_members(cluster, progress, measure)).await?;
             } else {
                 let namespace = cluster.api.namespace("bench-store").await?;
-                let mut store = StandbyStore::create(cluster, &namespace.name, name).await?;
+                let mut store =
+                    StandbyStore::create(cluster, &namespace.name, name, self.cpu_request())
+                        .await?;
                 Box::pin(self.measure(name, &mut store)).await?;
                 namespace.remove().await?;
             }
@@ -175,7 +183,12 @@ struct StandbyStore<'a> {
 }
 
 impl<'a> StandbyStore<'a> {
-    pub async fn create(cluster: &'a Cluster, namespace: &str, name: StoreName) -> Result<Self> {
+    pub async fn create(
+        cluster: &'a Cluster,
+        namespace: &str,
+        name: StoreName,
+        cpu: Option<&str>,
+    ) -> Result<Self> {
         let (address, relay) = match name {
             StoreName::Relay => (Address::Relay, RELAY),
             StoreName::MemberPorts => (Address::MemberPorts, MEMBER_RELAY),
@@ -184,6 +197,14 @@ impl<'a> StandbyStore<'a> {
         let manifest = unthrottled_manifest("db") + relay;
         let mut manifest: serde_json::Value = serde_yaml::from_str(&manifest)?;
         manifest["spec"]["storage"]["size"] = "4Gi".into();
+        if let Some(cpu) = cpu {
+            let resources = json!({"requests": {"cpu": cpu}});
+            if let Some(relay) = manifest["spec"].get_mut("relay") {
+                let container = json!({"name": "relay", "resources": resources});
+                relay["podTemplate"] = json!({"spec": {"containers": [container]}});
+            }
+            manifest["spec"]["resources"] = resources;
+        }
         let store = Self {
             db: Database::apply(cluster, namespace, &serde_yaml::to_string(&manifest)?).await?,
             address,

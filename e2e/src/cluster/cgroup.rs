@@ -85,6 +85,18 @@ pub fn limit_memory(name: &str, process: u32, bytes: u64) -> Result<()> {
     Ok(())
 }
 
+/// Gives the cgroup `name` the weight that the kubelet gives a pod which requests `cpus`.
+pub fn request_cpus(name: &str, cpus: usize) -> Result<()> {
+    let shares = 1_024 * cpus;
+    let (hierarchy, file, weight) = if is_unified() {
+        ("", "cpu.weight", 1 + (shares - 2) * 9_999 / 262_142)
+    } else {
+        ("cpu", "cpu.shares", shares)
+    };
+    let file = Path::new(ROOT).join(hierarchy).join(name).join(file);
+    std::fs::write(&file, weight.to_string()).map_err(Error::file("write", &file))
+}
+
 /// A v1 cpuset is unusable until every level lists its CPUs and memory nodes.
 fn init_cpuset(name: &str) -> Result<()> {
     let mut level = Path::new(ROOT).join("cpuset");

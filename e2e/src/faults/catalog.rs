@@ -65,10 +65,16 @@ pub enum FaultKind {
     Starved,
     /// The primary's synchronous writes are throttled.
     SlowDisk,
+    /// A neighbor uses all CPUs of the primary's host.
+    PrimaryNeighbor,
+    /// A neighbor uses all CPUs of the standby's host.
+    StandbyNeighbor,
+    /// A neighbor uses all CPUs of the operator leader's host.
+    LeaderNeighbor,
 }
 
 /// Every kind of fault.
-pub const ALL: [FaultKind; 23] = [
+pub const ALL: [FaultKind; 26] = [
     FaultKind::PrimaryKilled,
     FaultKind::StandbyKilled,
     FaultKind::ReplicaKilled,
@@ -92,6 +98,9 @@ pub const ALL: [FaultKind; 23] = [
     FaultKind::PacketsLost,
     FaultKind::Starved,
     FaultKind::SlowDisk,
+    FaultKind::PrimaryNeighbor,
+    FaultKind::StandbyNeighbor,
+    FaultKind::LeaderNeighbor,
 ];
 
 /// The maximum packet delay.
@@ -132,6 +141,9 @@ impl FaultKind {
             Self::PacketsLost => "PacketsLost",
             Self::Starved => "Starved",
             Self::SlowDisk => "SlowDisk",
+            Self::PrimaryNeighbor => "PrimaryNeighbor",
+            Self::StandbyNeighbor => "StandbyNeighbor",
+            Self::LeaderNeighbor => "LeaderNeighbor",
         }
     }
 
@@ -222,6 +234,15 @@ impl FaultKind {
             }
             Self::PacketsLost => {
                 faults::lose_packets(cluster, host().await?, PACKET_LOSS_ONE_IN).await?
+            }
+            Self::PrimaryNeighbor => {
+                faults::busy_neighbor(host_of(cluster, &db.primary().await?)?)?
+            }
+            Self::StandbyNeighbor => {
+                faults::busy_neighbor(host_of(cluster, &db.standby().await?)?)?
+            }
+            Self::LeaderNeighbor => {
+                faults::busy_neighbor(host_of(cluster, &operator_leader(cluster).await?)?)?
             }
             _ => return self.inject_one_shot(db).await,
         };

@@ -13,6 +13,7 @@ mod disk;
 mod guard;
 mod locate;
 mod mtu;
+mod neighbor;
 mod packets;
 mod process;
 mod wan;
@@ -42,9 +43,11 @@ pub use self::disk::{
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};
 pub use self::mtu::{BlackHole, announce_path_mtu};
+pub use self::neighbor::busy_neighbor;
 pub use self::packets::{
     Direction, block_dns, drop_pod_traffic, isolate, lose_packets, next_address, partition_clients,
     partition_hosts, partition_one_way, partition_pods, silence_addresses, silence_api_connections,
+    silence_relayed_connections,
 };
 pub use self::process::{
     configure_kubelet, kill_container, starve, stop_container, stop_host, stop_kubelet,

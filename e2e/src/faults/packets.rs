@@ -110,11 +110,38 @@ pub async fn silence_addresses(
 /// Drops the packets of the connections that a pod now has to the API's Service, as if one load
 /// balancer had lost them all. New connections work.
 pub async fn silence_api_connections(cluster: &Cluster, pod: &Pod) -> Result<FaultGuard> {
+    let to = cluster.layout.api_service_address();
+    silence_connections(cluster, pod, &to, "").await
+}
+
+/// Drops the packets of the connections that a `relay` now has to one `port` of a `node`, as if a firewall
+/// had forgotten them. New connections work.
+pub async fn silence_relayed_connections(
+    cluster: &Cluster,
+    relay: &Pod,
+    node: &Pod,
+    port: u16,
+) -> Result<FaultGuard> {
+    silence_connections(
+        cluster,
+        relay,
+        pod_address(node)?,
+        &format!(" --orig-port-dst {port}"),
+    )
+    .await
+}
+
+/// `filter` has further arguments for `conntrack`.
+async fn silence_connections(
+    cluster: &Cluster,
+    pod: &Pod,
+    to: &str,
+    filter: &str,
+) -> Result<FaultGuard> {
     let host = host_of(cluster, pod)?;
     let from = pod_address(pod)?;
-    let to = cluster.layout.api_service_address();
     let tracked = line(&format!(
-        "ip netns exec {} conntrack --dump --proto tcp --orig-src {from} --orig-dst {to}",
+        "ip netns exec {} conntrack --dump --proto tcp --orig-src {from} --orig-dst {to}{filter}",
         host.node()
     ))
     .await?;

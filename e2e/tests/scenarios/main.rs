@@ -180,6 +180,8 @@ scenarios! {
     clients::host_relay: AllFailures,
     clients::relay_killed: AllFailures.both_interfaces().also_on_member_ports(),
     clients::relay_stopped: AllFailures.both_interfaces().also_on_member_ports(),
+    clients::relay_starved: AllFailures.both_interfaces().timeout(clients::relay_starved::TIMEOUT).also_on_member_ports(),
+    failover::busy_neighbors: AllFailures.etcd_only().timeout(failover::busy_neighbors::TIMEOUT),
     clients::relay_without_dns: AllFailures.etcd_only().also_on_member_ports(),
     clients::relay_partitioned: AllFailures.both_interfaces().also_on_member_ports(),
     // It counts the pods on a host.

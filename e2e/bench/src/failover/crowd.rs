@@ -10,8 +10,10 @@ use tokio::time::sleep;
 
 use super::Options;
 use crate::save;
-use crate::stores::{Comparison, Fault, Store, StoreName};
+use crate::stores::{Comparison, Fault, SPARED, Store, StoreName};
 use standby_e2e::cluster::Cluster;
+use standby_e2e::cluster::host::Host;
+use standby_e2e::faults::busy_neighbor;
 use standby_e2e::load::watchers::Watchers;
 use standby_e2e::progress::Progress;
 
@@ -44,6 +46,12 @@ pub(super) struct CrowdOptions {
         requires = "clients"
     )]
     faults: Vec<Fault>,
+    /// With --clients, a neighbor uses all CPUs of the clients' host from just before each fault.
+    #[arg(long, requires = "clients")]
+    neighbor: bool,
+    /// With --clients, the CPU request of each node and relay, such as 500m. Default: the operator's.
+    #[arg(long, value_name = "QUANTITY", requires = "clients")]
+    cpu_request: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -61,6 +69,7 @@ struct Run {
 
 struct Bench<'a> {
     options: &'a Options,
+    neighbor: Option<Host>,
     kills: usize,
     progress: &'a Progress,
     runs: Vec<Run>,
@@ -76,6 +85,7 @@ pub(super) async fn run(
     let cluster = Cluster::attach_or_up(number, progress).await?;
     let mut bench = Bench {
         options,
+        neighbor: options.crowd.neighbor.then(|| cluster.host(SPARED)),
         kills,
         progress,
         runs: Vec::new(),
@@ -89,6 +99,10 @@ pub(super) async fn run(
 }
 
 impl Comparison for Bench<'_> {
+    fn cpu_request(&self) -> Option<&str> {
+        self.options.crowd.cpu_request.as_deref()
+    }
+
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()> {
         let CrowdOptions {
             clients, faults, ..
@@ -125,6 +139,7 @@ impl Bench<'_> {
         let mut watchers =
             Watchers::start(application, &endpoints, clients.into(), deadline).await?;
         wait_until_spread(&mut watchers, &endpoints).await?;
+        let _neighbor = self.neighbor.map(busy_neighbor).transpose()?;
         let mut run = Run {
             store: name,
             clients,

@@ -1,9 +1,11 @@
 //! The traffic of etcd's robustness tests runs through the member ports, while primaries are killed,
-//! stopped and partitioned, and a host loses power. Its history must be linearizable.
+//! stopped and partitioned, connections lose their packets, a neighbor takes the CPUs, and a host loses
+//! power. Its history must be linearizable.
 
 use std::time::Duration;
 
 use kube::ResourceExt;
+use standby_api::addresses::MEMBER_PORTS;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::database::{Database, MEMBER_RELAY, NODE_CONTAINER};
 use standby_e2e::error::Result;
@@ -15,6 +17,7 @@ use standby_e2e::load::etcd::robustness::{MIXES, RobustnessLoad, plaintext_manif
 use standby_workload::Load;
 
 use crate::runner::TestEnv;
+use crate::support::relays::{relay_on, wait_for_relay_metric};
 
 pub const TIMEOUT: Duration = Duration::from_mins(10);
 
@@ -26,6 +29,21 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     db.wait_for_relays().await?;
     let host = cluster.host(HOSTS[0]);
     let load = RobustnessLoad::on_member_ports(&db, MIXES[0], host).await?;
+
+    load.wait_for_acks(WRITES_AROUND).await?;
+    let relay = relay_on(&db, host).await?;
+    let primary = db.primary().await?;
+    let firewall =
+        faults::silence_relayed_connections(cluster, &relay, &primary, MEMBER_PORTS[0]).await?;
+    let resets = r#"standby_relay_resets_total{reason="unacknowledged"}"#;
+    wait_for_relay_metric(&db, &relay, resets, |count| count > 0).await?;
+    firewall.undo();
+    let neighbor = faults::busy_neighbor(host)?;
+    wait_for_relay_metric(&db, &relay, "standby_relay_connections", |count| count == 0).await?;
+    load.wait_for_acks(WRITES_AROUND).await?;
+    neighbor.undo();
+    db.wait_for_relays().await?;
+    wait_for_relay_metric(&db, &relay, "standby_relay_connections", |count| count > 0).await?;
 
     let kill = async || faults::kill_container(cluster, &db.primary().await?, NODE_CONTAINER);
     Box::pin(fail_over(&db, &load, kill)).await?;

@@ -28,6 +28,7 @@ pub mod relay_sidecar;
 pub mod relay_sidecar_admission;
 pub mod relay_sidecar_setup;
 pub mod relay_standby_host_gone;
+pub mod relay_starved;
 pub mod relay_stopped;
 pub mod relay_unserved_hosts;
 pub mod relay_without_dns;

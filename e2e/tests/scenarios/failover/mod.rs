@@ -5,6 +5,7 @@ pub mod all_nodes_throttled;
 pub mod api_server_down;
 pub mod api_server_slow;
 pub mod api_store_restored;
+pub mod busy_neighbors;
 pub mod clock_jump;
 pub mod distant_nodes;
 pub mod fence;

@@ -50,29 +50,34 @@ impl<'a> Relayed<'a> {
 
     /// Waits until a metric of the client's relay has a value that `wanted` accepts.
     pub async fn wait_for_metric(&self, series: &str, wanted: impl Fn(u64) -> bool) -> Result<()> {
-        poll_until(series, CLUSTER_READY_TIMEOUT, async || {
-            let value = self.metric(series).await;
-            let value = value.map_err(|error| error.to_string())?;
-            wanted(value).then_some(()).ok_or(value.to_string())
-        })
-        .await
+        wait_for_relay_metric(&self.db, &self.relay().await?, series, wanted).await
     }
+}
 
-    async fn metric(&self, series: &str) -> Result<u64> {
-        let pod = self.relay().await?.name_any();
-        let namespace = &self.db.namespace;
-        let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:2382/proxy/metrics");
-        let text = self
-            .db
-            .cluster
-            .api
-            .kubectl(&["get", "--raw", &path])
-            .await?;
-        let mut samples = text.lines().filter_map(|line| line.split_once(' '));
-        let value = samples.find(|(name, _)| *name == series);
-        let value = value.and_then(|(_, value)| value.parse().ok());
-        value.ok_or_else(|| Error::Unexpected(format!("no {series} in {text}")))
-    }
+/// Waits until a metric of `relay`, which need not be ready, has a value that `wanted` accepts.
+pub async fn wait_for_relay_metric(
+    db: &Database<'_>,
+    relay: &Pod,
+    series: &str,
+    wanted: impl Fn(u64) -> bool,
+) -> Result<()> {
+    poll_until(series, CLUSTER_READY_TIMEOUT, async || {
+        let value = metric(db, relay, series).await;
+        let value = value.map_err(|error| error.to_string())?;
+        wanted(value).then_some(()).ok_or(value.to_string())
+    })
+    .await
+}
+
+async fn metric(db: &Database<'_>, relay: &Pod, series: &str) -> Result<u64> {
+    let pod = relay.name_any();
+    let namespace = &db.namespace;
+    let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:2382/proxy/metrics");
+    let text = db.cluster.api.kubectl(&["get", "--raw", &path]).await?;
+    let mut samples = text.lines().filter_map(|line| line.split_once(' '));
+    let value = samples.find(|(name, _)| *name == series);
+    let value = value.and_then(|(_, value)| value.parse().ok());
+    value.ok_or_else(|| Error::Unexpected(format!("no {series} in {text}")))
 }
 
 /// Waits until `host` has a ready relay, and returns its pod.
