@@ -31,5 +31,6 @@ spec:
       storage:
         size: 2Gi
       resources:
+        requests: {cpu: 250m}
         limits:
           memory: 1Gi

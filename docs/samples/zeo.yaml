@@ -8,10 +8,19 @@ spec:
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
   # Clients connect to site-relay:8100, which moves them off a host that has gone silent.
-  relay: {fallback: Direct}
+  relay:
+    fallback: Direct
+    # On a busy host, a relay gets only the CPU that it requests.
+    podTemplate:
+      spec:
+        containers:
+          - name: relay
+            resources:
+              requests: {cpu: 100m, memory: 8Mi}
   storage:
     size: 20Gi
   resources:
+    requests: {cpu: 250m}
     limits:
       # Nodes size their caches from this limit.
       memory: 1Gi

@@ -6,10 +6,19 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay: {fallback: Direct}
+  relay:
+    fallback: Direct
+    # On a busy host, a relay gets only the CPU that it requests.
+    podTemplate:
+      spec:
+        containers:
+          - name: relay
+            resources:
+              requests: {cpu: 100m, memory: 8Mi}
   storage:
     size: 20Gi
   resources:
+    requests: {cpu: 250m}
     limits:
       memory: 2Gi
   zeo:
@@ -35,10 +44,19 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay: {fallback: Direct}
+  relay:
+    fallback: Direct
+    # On a busy host, a relay gets only the CPU that it requests.
+    podTemplate:
+      spec:
+        containers:
+          - name: relay
+            resources:
+              requests: {cpu: 100m, memory: 8Mi}
   storage:
     size: 20Gi
   resources:
+    requests: {cpu: 250m}
     limits:
       memory: 1Gi
   zeo:
