@@ -29,7 +29,7 @@ use parking_lot::{Mutex, MutexGuard};
 use standby_interface::Limit;
 use standby_interface::budget::{Client, Registration, Reservation};
 
-use crate::memory::{Account, Charge, Memory};
+use crate::memory::{Account, Memory};
 use crate::trace::Trace;
 
 use connection::OpenCall;
@@ -100,10 +100,9 @@ impl Call {
         self.shared.connection.source.get().is_some()
     }
 
-    /// Returns `Some` if the call must be refused for lack of memory. The caller keeps
-    /// the result until it has answered the call.
-    pub(crate) fn refusal(&self) -> Option<Charge> {
-        self.shared.connection.refusal(&self.shared.open)
+    /// Returns whether the node has the memory for this call. If not, the caller must refuse it.
+    pub(crate) fn admit(&self) -> bool {
+        self.shared.connection.admit(&self.shared.open)
     }
 
     pub(crate) fn account(&self) -> &Arc<Account> {

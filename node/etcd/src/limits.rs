@@ -440,8 +440,8 @@ pub const FRAMES_DEFAULT_BYTES: u64 = 64 << 20;
 pub const RELOAD_WINDOW_BYTES: usize = 256 << 10;
 /// A connection may have this many calls even when the node has too many.
 pub const CALLS_PER_CONNECTION_MIN: u64 = 4;
-/// Connections read no requests while this many refused calls wait to be answered.
-pub const REFUSALS_MAX: u64 = 256;
+/// Under a memory limit, connections read no requests while this many calls wait for their task to run.
+pub const QUEUED_CALLS_MAX: u64 = 512;
 /// The entries of a connection's table of streams that its own charge covers.
 pub const TABLE_ENTRIES_MIN: u64 = 8;
 /// A stream's waiting requests are decoded in chunks of this size.
@@ -497,7 +497,9 @@ pub const MEMORY_SOCKET_BYTES: u64 = 4 << 10;
 /// Memory charged for an entry in a connection's table of streams, with those of its frames.
 pub const MEMORY_TABLE_ENTRY_BYTES: u64 = 2 << 10;
 /// Memory charged for a call in progress, in addition to its entry.
-pub const MEMORY_CALL_BYTES: u64 = 6 << 10;
+pub const MEMORY_CALL_BYTES: u64 = 8 << 10;
+/// Memory charged for the headers and frames of a call whose task has not run yet.
+pub const MEMORY_QUEUED_CALL_BYTES: u64 = 256;
 /// Memory charged for a watch stream, in addition to its entry and its watchers.
 pub const MEMORY_WATCH_STREAM_BYTES: u64 = 8 << 10;
 /// Memory charged for a watcher, in addition to its keys.
@@ -508,6 +510,8 @@ pub const MEMORY_LASTING_CALL_BYTES: u64 = 12 << 10;
 pub const MEMORY_SMALL_LASTING_BYTES: u64 = 64 << 10;
 /// The same for its calls, requests and frames. One write of 1 MiB fits.
 pub const MEMORY_SMALL_PASSING_BYTES: u64 = 5 << 19;
+/// The same for the number of its calls. A throttled connection has no more.
+pub const SMALL_HOLDER_CALLS: u64 = 2 * CALLS_PER_CONNECTION_MIN;
 /// Interval between the reclaimer's passes under pressure.
 pub const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a connection may stall, or take to leave, when others need its memory.

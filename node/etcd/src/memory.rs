@@ -27,7 +27,7 @@ use tokio::sync::Semaphore;
 use crate::limits::{
     BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, FRAME_BYTES, FRAMES_DEFAULT_BYTES,
     INLINE_READS_MAX, MEMORY_FRAMES_DIVISOR, MEMORY_PER_CALL_BYTES, MEMORY_PER_WRITE_BYTES,
-    MEMORY_TABLE_ENTRY_BYTES, RECORD_CACHE_BYTES, REFUSALS_MAX,
+    MEMORY_QUEUED_CALL_BYTES, QUEUED_CALLS_MAX, RECORD_CACHE_BYTES,
 };
 
 pub(crate) use account::{Account, Charge};
@@ -299,11 +299,19 @@ impl Memory {
         self.used.pool.charged.lasting() + self.passing_bytes()
     }
 
-    /// Counts a refused call until the result is dropped, and slows down the accepting of connections.
-    pub(crate) fn count_refusal(&self) -> Charge {
+    /// Counts a call until its task runs; `None` without a limit. A call allocates much of its memory
+    /// only then, so a long queue would make the samples too low.
+    pub(crate) fn count_queued_call(&self) -> Option<Charge> {
+        self.limit()?;
+        Some(
+            self.own_account()
+                .charge(Purpose::Queued, MEMORY_QUEUED_CALL_BYTES),
+        )
+    }
+
+    /// Slows down the accepting of connections.
+    pub(crate) fn note_refusal(&self) {
         self.used.has_refused.store(true, Ordering::Relaxed);
-        self.own_account()
-            .charge(Purpose::Refusal, MEMORY_TABLE_ENTRY_BYTES)
     }
 
     /// Whether a client was turned away since the last call of this method.
@@ -311,8 +319,8 @@ impl Memory {
         self.used.has_refused.swap(false, Ordering::Relaxed)
     }
 
-    pub(crate) fn has_too_many_refusals(&self) -> bool {
-        self.charged(Purpose::Refusal) > REFUSALS_MAX * MEMORY_TABLE_ENTRY_BYTES
+    pub(crate) fn has_too_many_queued_calls(&self) -> bool {
+        self.charged(Purpose::Queued) > QUEUED_CALLS_MAX * MEMORY_QUEUED_CALL_BYTES
     }
 
     /// Charges a buffer in which frames wait for their socket.

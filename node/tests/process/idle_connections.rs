@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use standby_testkit::{ClusterSpec, LoopbackCluster};
+use standby_testkit::{ClusterSpec, LoopbackCluster, http};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -10,8 +10,9 @@ use tokio::time::timeout;
 use crate::support::{SMALL_SEGMENTS, binary};
 use crate::workload::Workload;
 
-/// More than any port has slots for at 128 MiB.
+/// More than any port has slots for at 128 MiB. Only memory limits etcd's client port.
 const IDLE_CONNECTIONS: usize = 1_100;
+const REFUSALS: &str = r#"standby_node_refusals_total{limit="connections"}"#;
 const TIMEOUT: Duration = Duration::from_mins(1);
 
 for_each_interface!(every_port_evicts_idle_connections_for_a_newcomer);
@@ -43,6 +44,17 @@ async fn every_port_evicts_idle_connections_for_a_newcomer<W: Workload>() {
         for _ in 0..IDLE_CONNECTIONS {
             idle.push(TcpStream::connect(&address).await.expect("connect"));
         }
+        let refusals = async || {
+            http::metric(&node.probe_address(), REFUSALS)
+                .await
+                .expect("scraped")
+        };
+        while address == node.client_address() && refusals().await == 0 {
+            assert!(idle.len() < 12_000, "nothing limits the connections");
+            for _ in 0..200 {
+                idle.push(TcpStream::connect(&address).await.expect("connect"));
+            }
+        }
         // Every port answers this, if only with a TLS alert.
         let mut newcomer = TcpStream::connect(&address).await.expect("connect");
         newcomer
@@ -60,5 +72,5 @@ async fn every_port_evicts_idle_connections_for_a_newcomer<W: Workload>() {
             "{address} kept the oldest connection"
         );
     }
-    assert!(node.log().contains("new ones replace idle ones"));
+    assert!(node.log().contains("too many client connections"));
 }

@@ -40,7 +40,7 @@ impl CallKind {
 /// One client connection, or the stand-in for one in a call that the node makes itself.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    pub(super) memory: Memory,
+    pub(crate) memory: Memory,
     pub(super) client: Client,
     pub(crate) account: Arc<Account>,
     /// Identifies the client in traces. It is unset for the node's own calls.
@@ -133,11 +133,11 @@ impl Connection {
         }
     }
 
-    /// Whether the connection must stop reading until the node has answered its refused calls. A
+    /// Whether the connection must stop reading until the node has started its queued calls. A
     /// connection that has made calls, but never more than a few at once, is exempt.
     pub(super) fn must_yield(&self) -> bool {
         let is_exempt = (1..=TABLE_ENTRIES_MIN).contains(&self.peak_entries.load(Relaxed));
-        self.memory.has_too_many_refusals() && !is_exempt
+        self.memory.has_too_many_queued_calls() && !is_exempt
     }
 
     /// Notes that the socket has taken all that was written to it.
@@ -175,11 +175,13 @@ impl Connection {
         }
     }
 
-    /// Counts a refusal if the node lacks the memory for `call`.
-    pub(super) fn refusal(&self, call: &OpenCall) -> Option<Charge> {
-        (!call.charge.fits()).then(|| {
+    /// Returns whether the node has the memory for `call`, and counts a refusal if not.
+    pub(super) fn admit(&self, call: &OpenCall) -> bool {
+        let fits = call.charge.fits();
+        if !fits {
             self.unflushed_refusals.fetch_add(1, Relaxed);
-            self.memory.count_refusal()
-        })
+            self.memory.note_refusal();
+        }
+        fits
     }
 }

@@ -5,7 +5,7 @@
 //! few bytes at a time, and none while it has a few calls in progress. Every connection advances.
 //!
 //! Those calls may themselves need further bytes, or wait for a lock. So a connection that has waited
-//! for [`CONGESTION_WAIT`] reads freely until the congestion ends, and its calls may then be refused.
+//! for [`CONGESTION_WAIT`] reads on until the congestion ends, and its calls may then be refused.
 
 use std::io;
 use std::pin::Pin;
@@ -21,6 +21,7 @@ use crate::limits::{
     CALLS_PER_CONNECTION_MIN, CONGESTION_POLL, CONGESTION_READ_BYTES, CONGESTION_WAIT,
     UNCHARGED_READ_BYTES,
 };
+use crate::memory::Pressure;
 
 /// A connection's socket.
 pub(crate) struct Throttled<R> {
@@ -63,14 +64,24 @@ impl<R> Throttled<R> {
             let source = connection.source.get();
             Limit::Throttle.record(source.and_then(|source| source.peer().parse().ok()));
         }
+        let pressure = connection.memory.pressure();
+        let calls_max = if pressure < Pressure::Full {
+            CALLS_PER_CONNECTION_MIN
+        } else {
+            CALLS_PER_CONNECTION_MIN / 2
+        };
         loop {
             match &mut self.state {
                 // Many connections can time out together, each with a burst that it has not shown yet.
-                State::TimedOut if connection.memory.has_too_many_refusals() => {
+                State::TimedOut if connection.memory.has_too_many_queued_calls() => {
                     return yield_task(context);
                 }
+                // A burst that was read at once would enlarge the table of streams, although it is refused.
+                State::TimedOut if pressure >= Pressure::Short => {
+                    return Poll::Ready(4 * CONGESTION_READ_BYTES);
+                }
                 State::TimedOut => return Poll::Ready(usize::MAX),
-                _ if connection.account.passing_calls() < CALLS_PER_CONNECTION_MIN => {
+                _ if connection.account.passing_calls() < calls_max => {
                     self.state = State::Slowed;
                     return Poll::Ready(CONGESTION_READ_BYTES);
                 }

@@ -144,14 +144,13 @@ impl Charge {
             },
             Purpose::Call => Demand::Call {
                 count: self.account.passing_calls(),
-                held: charged.passing(),
             },
             Purpose::Request => Demand::Request {
                 bytes: self.bytes,
                 held: charged.passing(),
             },
             // These are allocated before the node could refuse them.
-            Purpose::Table | Purpose::Refusal | Purpose::Frame => return true,
+            Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
         });
         if !fits && usage.pressure() >= Pressure::Full {
             pool.was_full.store(true, Relaxed);

@@ -22,8 +22,8 @@ pub(crate) enum Purpose {
     Table,
     /// Any other call.
     Call,
-    /// A refused call that was not answered yet.
-    Refusal,
+    /// A call whose task has not run yet, whether or not it is refused.
+    Queued,
     Request,
     /// A part of a response that the connection has taken but not written.
     Frame,
@@ -31,7 +31,7 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     const LASTING: [Self; 3] = [Self::Connection, Self::Stream, Self::Table];
-    const PASSING: [Self; 4] = [Self::Call, Self::Refusal, Self::Request, Self::Frame];
+    const PASSING: [Self; 4] = [Self::Call, Self::Queued, Self::Request, Self::Frame];
 
     pub(super) fn is_passing(self) -> bool {
         Self::PASSING.contains(&self)

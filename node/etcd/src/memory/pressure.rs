@@ -5,11 +5,11 @@
 //!
 //! *Lasting* memory stays until its client gives it up: connections, streams and watchers. *Passing*
 //! memory returns when a call ends. Each has an amount that it may take at any level but the last, so
-//! that leaked watches stop no write, and stalled uploads no new client.
+//! that leaked watches stop no write, and stalled uploads no new watch.
 
 use crate::limits::{
     CALLS_PER_CONNECTION_MIN, MEMORY_PER_CLIENT_BYTES, MEMORY_SMALL_LASTING_BYTES,
-    MEMORY_SMALL_PASSING_BYTES, MEMORY_TINY_REQUEST_BYTES,
+    MEMORY_SMALL_PASSING_BYTES, MEMORY_TINY_REQUEST_BYTES, SMALL_HOLDER_CALLS,
 };
 
 /// How short of memory a node is. Each level includes the reactions of those before it.
@@ -45,8 +45,8 @@ pub(super) enum Demand {
     Connection { count: u64 },
     /// A stream or a watcher of a connection whose streams and watchers take `held` bytes.
     Stream { held: u64 },
-    /// One of the `count` calls of a connection that has `held` passing bytes.
-    Call { count: u64, held: u64 },
+    /// One of the `count` calls of a connection.
+    Call { count: u64 },
     /// A request of `bytes`, on a connection that has `held` passing bytes.
     Request { bytes: u64, held: u64 },
 }
@@ -56,7 +56,7 @@ impl Usage {
     pub const fn threshold(&self, level: Pressure) -> u64 {
         let free = match level {
             Pressure::None => self.limit,
-            Pressure::Tight => self.reserve / 2,
+            Pressure::Tight => self.reserve / 5 * 2,
             Pressure::Short => self.reserve / 3,
             Pressure::Full => self.reserve / 4,
             Pressure::Critical => self.reserve / 6,
@@ -98,19 +98,42 @@ impl Usage {
     pub fn admits(&self, demand: Demand) -> bool {
         match demand {
             _ if self.pressure() < Pressure::Short => true,
+            // Each connection brings exempt calls. It need only wait until stalled ones are aborted.
+            Demand::Connection { .. }
+                if self.pressure() >= Pressure::Full && self.passing > 2 * self.negligible() =>
+            {
+                false
+            }
             Demand::Connection { count } => {
                 self.admits_lasting(count <= self.limit / MEMORY_PER_CLIENT_BYTES)
             }
             Demand::Stream { held } => self.admits_lasting(held <= MEMORY_SMALL_LASTING_BYTES),
-            Demand::Call { count, held } => {
-                (count <= CALLS_PER_CONNECTION_MIN && self.pressure() < Pressure::Critical)
-                    || self.admits_passing(self.passing, held)
+            Demand::Call { count } => {
+                count <= self.exempt_calls()
+                    || self.admits_passing(self.passing, count <= SMALL_HOLDER_CALLS)
             }
             // A request's own size has a limit. Leaving it out lets one request of any size proceed.
             Demand::Request { bytes, held } => {
                 bytes <= MEMORY_TINY_REQUEST_BYTES
-                    || self.admits_passing(self.passing.saturating_sub(bytes), held)
+                    || self.admits_passing(
+                        self.passing.saturating_sub(bytes),
+                        held <= MEMORY_SMALL_PASSING_BYTES,
+                    )
             }
+        }
+    }
+
+    /// The calls that a connection may have whatever others hold. Thousands of connections could exhaust
+    /// the memory with these alone, so they shrink near the limit. A client that makes one call at a time
+    /// needs two, because its last response may still count.
+    fn exempt_calls(&self) -> u64 {
+        let critical = self.threshold(Pressure::Critical);
+        if self.total < critical {
+            CALLS_PER_CONNECTION_MIN
+        } else if self.total < critical.midpoint(self.limit) {
+            2
+        } else {
+            0
         }
     }
 
@@ -122,8 +145,7 @@ impl Usage {
         }
     }
 
-    fn admits_passing(&self, passing: u64, held: u64) -> bool {
-        let is_small = held <= MEMORY_SMALL_PASSING_BYTES;
+    fn admits_passing(&self, passing: u64, is_small: bool) -> bool {
         match self.pressure() {
             Pressure::Short if is_small => true,
             _ if is_small => passing <= 2 * self.negligible(),

@@ -11,8 +11,7 @@ use standby_interface::Limit;
 
 use super::pressure::{Pressure, Usage};
 use crate::limits::{
-    MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, MEMORY_SMALL_PASSING_BYTES, RECLAIM_GRACE,
-    RECONNECT_GRACE,
+    MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, RECLAIM_GRACE, RECONNECT_GRACE, SMALL_HOLDER_CALLS,
 };
 
 /// What a connection holds, in bytes.
@@ -48,7 +47,7 @@ pub(super) fn choose(usage: Usage, was_full: bool, holders: &[Holder]) -> Vec<Op
     let is_critical = usage.pressure() == Pressure::Critical;
     plan.count_departures(is_critical);
     plan.reclaim_spare_tables();
-    if was_full || is_critical {
+    if was_full || usage.pressure() >= Pressure::Full {
         plan.abort_stalled_calls(is_critical);
     }
     plan.evict_lasting_holders();
@@ -105,15 +104,27 @@ impl Plan<'_> {
     }
 
     /// Calls that advance free their memory by themselves, because new ones are refused meanwhile.
+    /// At the last level there is no time to wait for that.
+    ///
+    /// On an overloaded node any call may stall, so a connection below the average is spared.
     fn abort_stalled_calls(&mut self, is_critical: bool) {
+        let amounts = || {
+            self.holders
+                .iter()
+                .map(|holder| holder.passing)
+                .filter(|bytes| *bytes >= MEMORY_CALL_BYTES)
+        };
+        let Some(average) = amounts().sum::<u64>().checked_div(amounts().count() as u64) else {
+            return;
+        };
         let ranked = self.ranked(|holder| {
-            let is_stalled =
-                holder.stalled_for >= RECLAIM_GRACE && holder.passing >= MEMORY_CALL_BYTES;
-            let is_large = holder.passing > MEMORY_SMALL_PASSING_BYTES;
-            (is_stalled || (is_critical && is_large)).then_some(holder.passing)
+            let has_burst = holder.passing > SMALL_HOLDER_CALLS * MEMORY_CALL_BYTES;
+            let is_due = holder.stalled_for >= RECLAIM_GRACE || (is_critical && has_burst);
+            (is_due && holder.passing >= average).then_some(holder.passing)
         });
         for index in ranked {
-            if self.left.pressure() < Pressure::Short || self.left.passing <= self.left.negligible()
+            if self.left.pressure() < Pressure::Short
+                || self.left.passing <= 2 * self.left.negligible()
             {
                 return;
             }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::Either;
+use futures::future::{Either, lazy};
 use http::{Request, Response, Version};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -303,8 +303,8 @@ fn respond<S: Handler>(
     let kind = call_kind(request.uri().path());
     let call = Call::new(connection, kind);
     let is_http1 = request.version() < Version::HTTP_2;
-    let refused = call.refusal();
-    let response = if refused.is_none() {
+    let queued = connection.memory.count_queued_call();
+    let response = if call.admit() {
         request.extensions_mut().insert(call.clone());
         Either::Left(service.clone().call(request))
     } else {
@@ -314,9 +314,12 @@ fn respond<S: Handler>(
         }
         Either::Right(ready(Ok(refusal)))
     };
+    let started = lazy(move |_| {
+        drop(queued);
+        response
+    });
     // An async block around `response` would hold that future twice, and every request would copy both.
-    response.then(move |Ok(response)| async move {
-        drop(refused);
+    started.flatten().then(move |Ok(response)| async move {
         if not_primary::is_not_primary(&response) {
             on_reject.notify_one();
         }

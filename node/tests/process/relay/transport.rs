@@ -162,7 +162,11 @@ async fn connections_that_lose_every_packet_are_reset_but_not_that_of_a_slow_rea
     let began = std::time::Instant::now();
     writer.write_u8(2).await.expect("send");
     for (name, client) in [("writer", &mut writer), ("watcher", &mut watcher)] {
-        assert_reset(client).await;
+        let ended = timeout(Duration::from_mins(1), client.read_u8()).await;
+        assert_eq!(
+            ended.expect("ends").map_err(|error| error.kind()),
+            Err(std::io::ErrorKind::ConnectionReset)
+        );
         eprintln!("the {name} was reset after {:.1?}", began.elapsed());
     }
     let resets = relay

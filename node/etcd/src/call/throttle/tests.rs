@@ -24,7 +24,7 @@ async fn a_congestion_delays_only_the_holders_of_calls_and_only_for_a_while() {
     let mut calls = Vec::new();
     while !memory.is_congested() {
         let call = Call::new(&holder, CallKind::Passing);
-        assert!(call.refusal().is_none());
+        assert!(call.admit());
         calls.push(call);
     }
     assert_eq!(
@@ -43,10 +43,8 @@ async fn lasting_streams_delay_no_call_even_if_they_fill_the_pool() {
     let memory = Memory::new(Some(MEMORY_MIN_BYTES));
     let holder = Connection::of_client(&memory);
     let streams = std::iter::repeat_with(|| Call::new(&holder, CallKind::Lasting));
-    let streams: Vec<_> = streams
-        .take_while(|call| call.refusal().is_none())
-        .collect();
+    let streams: Vec<_> = streams.take_while(Call::admit).collect();
     assert!(streams.len() > 5_000);
     assert_eq!(next_read(&holder).await, (BUFFER_BYTES, Duration::ZERO));
-    assert!(Call::new(&holder, CallKind::Passing).refusal().is_none());
+    assert!(Call::new(&holder, CallKind::Passing).admit());
 }

@@ -38,9 +38,9 @@ fn the_levels_begin_at_the_documented_percentages() {
         };
         LEVELS.map(|level| usage.threshold(level) * 100 / limit)
     };
-    assert_eq!(percentages(128 * MIB), [62, 75, 81, 87]);
-    assert_eq!(percentages(256 * MIB), [75, 83, 87, 91]);
-    assert_eq!(percentages(1_024 * MIB), [84, 89, 92, 94]);
+    assert_eq!(percentages(128 * MIB), [70, 75, 81, 87]);
+    assert_eq!(percentages(256 * MIB), [80, 83, 87, 91]);
+    assert_eq!(percentages(1_024 * MIB), [87, 89, 92, 94]);
 }
 
 #[test]
@@ -51,27 +51,9 @@ fn large_holders_are_refused_before_small_ones() {
         (Demand::Connection { count: 2_048 }, Some(Pressure::Full)),
         (Demand::Stream { held: large }, Some(Pressure::Short)),
         (Demand::Stream { held: small }, Some(Pressure::Full)),
-        (
-            Demand::Call {
-                count: 5,
-                held: large,
-            },
-            Some(Pressure::Short),
-        ),
-        (
-            Demand::Call {
-                count: 5,
-                held: small,
-            },
-            Some(Pressure::Full),
-        ),
-        (
-            Demand::Call {
-                count: 4,
-                held: large,
-            },
-            Some(Pressure::Critical),
-        ),
+        (Demand::Call { count: 9 }, Some(Pressure::Short)),
+        (Demand::Call { count: 5 }, Some(Pressure::Full)),
+        (Demand::Call { count: 4 }, Some(Pressure::Critical)),
         (
             Demand::Request {
                 bytes: MIB,
@@ -99,12 +81,12 @@ fn large_holders_are_refused_before_small_ones() {
 }
 
 #[test]
-fn leaked_watches_stop_no_write_and_stalled_uploads_no_new_client() {
+fn leaked_watches_stop_no_write_and_stalled_uploads_no_new_watch() {
     let (bytes, held) = (16 * MIB, 16 * MIB);
     assert_eq!(refused_from(Demand::Request { bytes, held }, 80, 17), None);
     assert!(!usage(Pressure::Full, 80, 1).is_congested(MIB));
-    let connection = Demand::Connection { count: 600 };
-    assert_eq!(refused_from(connection, 20, 60), Some(Pressure::Critical));
+    let stream = Demand::Stream { held };
+    assert_eq!(refused_from(stream, 20, 60), Some(Pressure::Critical));
 }
 
 #[test]
@@ -114,6 +96,20 @@ fn an_administrator_reaches_a_node_whose_keys_exceed_their_share() {
         ..usage(Pressure::Critical, 1, 1)
     };
     assert!(usage.admits(Demand::Connection { count: 10 }));
-    assert!(usage.admits(Demand::Call { count: 1, held: 0 }));
+    assert!(usage.admits(Demand::Call { count: 1 }));
     assert!(!usage.is_congested(MIB));
+}
+
+#[test]
+fn a_client_with_one_call_at_a_time_is_refused_only_to_save_the_node() {
+    let call = Demand::Call { count: 2 };
+    let critical = usage(Pressure::Critical, 40, 40);
+    assert!(critical.admits(call));
+    assert!(
+        !Usage {
+            total: 250 * MIB,
+            ..critical
+        }
+        .admits(call)
+    );
 }

@@ -69,9 +69,10 @@ fn stalled_calls_are_aborted_only_once_they_keep_others_out() {
         uploads(20, RECLAIM_GRACE),
         uploads(1, RECLAIM_GRACE),
     ];
-    let usage = usage(Pressure::Full, 1, 51);
+    let usage = usage(Pressure::Short, 1, 51);
     assert_eq!(choose(usage, false, &holders), [None; 3]);
     assert_eq!(choose(usage, true, &holders), [None, ABORTED, None]);
+    assert_eq!(choose(usage, true, &[holders[0], holders[2]]), [None; 2]);
 }
 
 #[test]
