@@ -1,4 +1,4 @@
-//! A neighbor uses all CPUs beside the standby, the archiver, a sidecar and the leading operator in turn.
+//! A neighbor uses all CPUs beside the standby, the archiver, the leading operator and a sidecar in turn.
 //! Each has its default request, and must keep doing its job.
 
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use standby_e2e::database::NODE_CONTAINER;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, busy_neighbor, host_of};
 use standby_e2e::operator::operator_leader;
+use standby_workload::now_us;
 
 use crate::runner::TestEnv;
 use crate::support::backups::{self, Store};
@@ -46,26 +47,6 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     eprintln!("       restorable after {:.1?}", began.elapsed());
     neighbor.undo();
 
-    let host = host_of(cluster, &db.replica().await?)?;
-    let create = format!(
-        "echo '{}' | kubectl create -f -",
-        labeled_pod(&env.namespace, host)?
-    );
-    cluster.api.shell(&env.namespace, &create).await?;
-    let pod = ready_pod(&db, &ListParams::default().labels(LABEL_RELAY_FOR)).await?;
-    let client = RelayClient::in_pod(&db, &pod).await?;
-    fixture.mark_fault();
-    let neighbor = busy_neighbor(host)?;
-    fixture
-        .expect_steady_writes("beside the replica", BUSY_US, GAP_MAX_MS)
-        .await?;
-    client
-        .pause_since("beside the sidecar", fixture.fault_us())
-        .await?;
-    neighbor.undo();
-    client.expect_failures(0)?;
-    client.finish(&db).await?;
-
     fixture.reset_baseline().await?;
     let neighbor = busy_neighbor(host_of(cluster, &operator_leader(cluster).await?)?)?;
     fixture.mark_fault();
@@ -76,5 +57,24 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.wait_for_failover().await?;
     fixture.wait_for_writes("with a killed primary").await?;
     neighbor.undo();
-    fixture.finish().await.map(drop)
+    // The history checker allows no other writer.
+    fixture.finish().await?;
+
+    let host = host_of(cluster, &db.replica().await?)?;
+    let create = format!(
+        "echo '{}' | kubectl create -f -",
+        labeled_pod(&env.namespace, host)?
+    );
+    cluster.api.shell(&env.namespace, &create).await?;
+    let pod = ready_pod(&db, &ListParams::default().labels(LABEL_RELAY_FOR)).await?;
+    let client = RelayClient::in_pod(&db, &pod).await?;
+    let since_us = now_us();
+    let neighbor = busy_neighbor(host)?;
+    while now_us() - since_us < BUSY_US {
+        client.wait_for_writes().await?;
+    }
+    client.pause_since("beside the sidecar", since_us).await?;
+    neighbor.undo();
+    client.expect_failures(0)?;
+    client.finish(&db).await
 }
