@@ -377,7 +377,7 @@ async fn a_dozen_slow_json_clients_are_all_served() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn watch_streams_have_a_limit_of_their_own_and_give_way_to_keys() {
+async fn watch_streams_may_fill_the_pool_but_give_way_to_puts_and_keys() {
     let mut store = Store::with_keys(0, |_| 0).await;
     let mut streams = Vec::new();
     let mut channel = connect(&store.server).await;
@@ -391,7 +391,7 @@ async fn watch_streams_have_a_limit_of_their_own_and_give_way_to_keys() {
         }
     };
     assert_eq!(refusal.message(), "etcdserver: too many requests");
-    assert!((5_600..5_800).contains(&streams.len()), "{}", streams.len());
+    assert!((7_900..8_100).contains(&streams.len()), "{}", streams.len());
     let puts = (0..100).map(async |_| KvClient::new(channel.clone()).put(put("b")).await);
     futures::future::try_join_all(puts).await.unwrap();
 
@@ -410,5 +410,5 @@ async fn watch_streams_have_a_limit_of_their_own_and_give_way_to_keys() {
         }
     });
     let mut ends: futures::stream::FuturesUnordered<_> = ends.collect();
-    assert_eq!(ends.next().await, Some(Code::ResourceExhausted));
+    assert_eq!(ends.next().await, Some(Code::Unavailable));
 }
