@@ -31,7 +31,8 @@ fn failures_are_classified_for_the_reconciler() {
         (409, "Conflict", FailureKind::Conflict),
         (409, "AlreadyExists", FailureKind::Conflict),
         (404, "NotFound", FailureKind::NotFound),
-        (500, "InternalError", FailureKind::Rejected),
+        (403, "Forbidden", FailureKind::Rejected),
+        (500, "InternalError", FailureKind::NoResponse),
     ] {
         assert_eq!(api_failure(rejection(code, reason, "")).kind, kind);
     }
