@@ -97,6 +97,12 @@ pub const LAG_LOG_MAX_BYTES: u64 = 8 << 30;
 pub const ABSENCE_MAX_MS: u64 = 30 * 60_000;
 /// One worker thread is allowed for each this much of the memory limit. Each has allocator caches.
 pub const MEMORY_PER_WORKER_BYTES: u64 = 16 << 20;
+/// An etcd node may have one further thread for blocking work for each this much of its memory limit.
+pub const MEMORY_PER_BLOCKING_THREAD_BYTES: u64 = 4 << 20;
+/// The least number of those. It leaves some for replication beside the reads and snapshots of clients.
+pub const BLOCKING_THREADS_MIN: usize = 64;
+/// The most, which is Tokio's default.
+pub const BLOCKING_THREADS_MAX: usize = 512;
 /// Maximum amount of log released in one step: four checkpoint intervals.
 pub const RELEASE_STEP_BYTES: u64 = 4 * CHECKPOINT_EVERY_BYTES;
 /// Minimum configurable segment size: at least twice the largest client command.

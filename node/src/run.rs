@@ -30,7 +30,10 @@ use crate::config::{Config, InterfaceName};
 use crate::control::{MirrorTarget, Session};
 use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
-use crate::limits::{DRAIN_MS, MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS};
+use crate::limits::{
+    BLOCKING_THREADS_MAX, BLOCKING_THREADS_MIN, DRAIN_MS, MEMORY_PER_BLOCKING_THREAD_BYTES,
+    MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS,
+};
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, loss_probe, mtu_probe, views};
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
@@ -61,6 +64,18 @@ fn worker_threads(cpus: usize, memory_limit: Option<u64>) -> usize {
     usize::try_from(affordable).map_or(cpus, |affordable| affordable.clamp(1, cpus))
 }
 
+/// etcd hands a worker's tasks to another thread for each range. On a busy host those threads pile up,
+/// and their stacks take kernel memory that no sample shows.
+fn blocking_threads(config: &Config) -> usize {
+    let limit = config
+        .memory_limit
+        .filter(|_| matches!(config.interface, InterfaceName::Etcd));
+    let affordable = limit.unwrap_or(u64::MAX) / MEMORY_PER_BLOCKING_THREAD_BYTES;
+    usize::try_from(affordable)
+        .unwrap_or(usize::MAX)
+        .clamp(BLOCKING_THREADS_MIN, BLOCKING_THREADS_MAX)
+}
+
 fn run_with<I: Interface>(
     config: &Config,
     options: &I::Options,
@@ -70,6 +85,7 @@ fn run_with<I: Interface>(
     let cpus = std::thread::available_parallelism().map_or(2, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads(cpus, config.memory_limit))
+        .max_blocking_threads(blocking_threads(config))
         .enable_all()
         .build()
         .context("cannot start the runtime")?;

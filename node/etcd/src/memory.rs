@@ -27,7 +27,8 @@ use tokio::sync::Semaphore;
 use crate::limits::{
     BUDGET_BYTES, BUDGET_DEFAULT_BYTES, BUDGET_DIVISOR, FRAME_BYTES, FRAMES_DEFAULT_BYTES,
     INLINE_READS_MAX, MEMORY_FRAMES_DIVISOR, MEMORY_PER_CALL_BYTES, MEMORY_PER_WRITE_BYTES,
-    MEMORY_QUEUED_CALL_BYTES, QUEUED_CALLS_MAX, RECORD_CACHE_BYTES,
+    MEMORY_QUEUED_CALL_BYTES, MEMORY_TABLE_ENTRY_BYTES, MEMORY_WATCH_STREAM_BYTES,
+    QUEUED_CALLS_MAX, RECORD_CACHE_BYTES,
 };
 
 pub(crate) use account::{Account, Charge};
@@ -287,7 +288,13 @@ impl Memory {
     /// Whether connections must read slowly, so that their calls need not be refused.
     pub(crate) fn is_congested(&self) -> bool {
         let usage = self.used.pool.usage();
-        usage.is_some_and(|usage| usage.is_congested(self.charged(Purpose::Call)))
+        usage.is_some_and(|usage| {
+            let streams_max = self.charged(Purpose::Stream) / MEMORY_WATCH_STREAM_BYTES;
+            let spare = self
+                .charged(Purpose::Table)
+                .saturating_sub(streams_max * MEMORY_TABLE_ENTRY_BYTES);
+            usage.is_congested(self.charged(Purpose::Call), spare)
+        })
     }
 
     fn passing_bytes(&self) -> u64 {

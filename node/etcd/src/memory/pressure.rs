@@ -84,12 +84,15 @@ impl Usage {
         with_keys.saturating_sub(self.keys).max(self.negligible())
     }
 
-    /// Whether connections must read slowly, given the memory of all `calls`.
-    pub fn is_congested(&self, calls: u64) -> bool {
+    /// Whether connections must read slowly, given the memory of all `calls`, and the `spare` memory
+    /// that past bursts have left.
+    pub fn is_congested(&self, calls: u64, spare: u64) -> bool {
         match self.pressure() {
             Pressure::None => false,
             // New keys must not arrive faster than the largest holders leave.
             Pressure::Critical if self.lasting > self.lasting_guaranteed() => true,
+            // Even a refused burst enlarges its connection, faster than others can be reclaimed.
+            level if level >= Pressure::Short && spare > 2 * self.negligible() => true,
             // This begins well before calls are refused.
             _ => calls > self.negligible() / 2,
         }

@@ -63,9 +63,11 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     fn count_departures(&mut self, is_critical: bool) {
+        let is_full = self.left.pressure() >= Pressure::Full;
         for (index, holder) in self.holders.iter().enumerate() {
+            let may_abort = is_critical || (is_full && !holder.has_calls);
             match holder.leaving_for {
-                Some(time) if is_critical && time >= RECLAIM_GRACE => {
+                Some(time) if may_abort && time >= RECLAIM_GRACE => {
                     self.take(index, Reaction::Abort);
                 }
                 // A connection that stays for longer has a long call, such as a wait for a lock.

@@ -84,7 +84,7 @@ fn large_holders_are_refused_before_small_ones() {
 fn leaked_watches_stop_no_write_and_stalled_uploads_no_new_watch() {
     let (bytes, held) = (16 * MIB, 16 * MIB);
     assert_eq!(refused_from(Demand::Request { bytes, held }, 80, 17), None);
-    assert!(!usage(Pressure::Full, 80, 1).is_congested(MIB));
+    assert!(!usage(Pressure::Full, 80, 1).is_congested(MIB, 0));
     let stream = Demand::Stream { held };
     assert_eq!(refused_from(stream, 20, 60), Some(Pressure::Critical));
 }
@@ -97,7 +97,7 @@ fn an_administrator_reaches_a_node_whose_keys_exceed_their_share() {
     };
     assert!(usage.admits(Demand::Connection { count: 10 }));
     assert!(usage.admits(Demand::Call { count: 1 }));
-    assert!(!usage.is_congested(MIB));
+    assert!(!usage.is_congested(MIB, 0));
 }
 
 #[test]
@@ -112,4 +112,10 @@ fn a_client_with_one_call_at_a_time_is_refused_only_to_save_the_node() {
         }
         .admits(call)
     );
+}
+
+#[test]
+fn bursts_wait_while_earlier_ones_fill_the_memory() {
+    assert!(!usage(Pressure::Tight, 60, 0).is_congested(0, 50 * MIB));
+    assert!(usage(Pressure::Short, 60, 0).is_congested(0, 50 * MIB));
 }
