@@ -163,6 +163,8 @@ spec:
     # Users and roles; see docs/authentication.md. Default: every client has full access.
     # auth:
     #   rootPasswordSecret: {name: db-root, key: password}
+    # What each user without the root role may store; see docs/shared-store.md. It needs auth. Default: no limit.
+    # tenantQuota: 400Mi
   # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
   # feed:
   #   serviceType: NodePort

@@ -181,6 +181,11 @@ impl Member {
         self.http_url = url;
     }
 
+    /// Adds or overrides flags from the next start on.
+    pub fn add_flags(&mut self, flags: &[String]) {
+        self.arguments.extend_from_slice(flags);
+    }
+
     /// The ID of the running process.
     pub fn pid(&self) -> Option<u32> {
         self.child.as_ref()?.id()

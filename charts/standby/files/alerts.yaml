@@ -293,6 +293,17 @@ groups:
           description: >-
             The database has reached 80 % of the size at which writes are refused.
             `kubectl standby usage` shows what fills the database.
+      - alert: StandbyTenantNearQuota
+        expr: |
+          max by (cluster_namespace, cluster_name, user) (
+            standby_etcd_tenant_usage_bytes / ignoring (user) group_left standby_etcd_tenant_quota_bytes) > 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A tenant of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is near its quota."
+          description: >-
+            The tenant in the label `user` has reached 80 % of the size at which its new keys are refused.
+            `kubectl standby usage` shows what it stores.
       - alert: StandbyRequestsFailing
         expr: |
           sum by (cluster_namespace, cluster_name) (rate(grpc_server_handled_total{

@@ -365,6 +365,20 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbyQuotaFillingUp", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
+  - name: a tenant's quota
+    interval: 1m
+    input_series:
+      - series: 'standby_etcd_tenant_usage_bytes{cluster_name="db", user="noisy"}'
+        values: 85x5
+      - series: 'standby_etcd_tenant_usage_bytes{cluster_name="db", user="quiet"}'
+        values: 75x5
+      - series: 'standby_etcd_tenant_quota_bytes{cluster_name="db"}'
+        values: 100x5
+    promql_expr_test:
+      - eval_time: 2m
+        expr: count by (user) (ALERTS{alertname="StandbyTenantNearQuota", alertstate="firing"})
+        exp_samples: [{labels: '{user="noisy"}', value: 1}]
+
   - name: server errors count, and the client's mistakes do not
     interval: 1m
     input_series:

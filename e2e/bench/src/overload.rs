@@ -1,6 +1,8 @@
 //! `bench overload`: watchers, pages and scans against Standby and etcd, each with three members that
 //! the kernel limits to the same memory. Another client's puts and keepalives are timed meanwhile.
 
+mod tenants;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -34,6 +36,9 @@ pub struct Options {
     /// The memory limit of each member, in MiB.
     #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u64).range(128..=65_536))]
     limit_mib: u64,
+    /// In place of the cases, measure what a quiet tenant sees of a noisy one.
+    #[arg(long, conflicts_with = "figure")]
+    tenants: bool,
     /// Run this standby-node instead of compiling a release build.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     node: Option<PathBuf>,
@@ -106,13 +111,20 @@ pub async fn run(options: &Options, json: Option<&Path>) -> standby_e2e::error::
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
     let node = node_binary(options.node.as_deref(), &progress).await?;
+    if options.tenants {
+        let results = Box::pin(tenants::run(&node, &programs, options, &progress)).await;
+        return save(&results.map_err(failed("measure the tenants"))?, json);
+    }
     let mut cases = Vec::new();
     let mut rows = Vec::new();
     for load in loads() {
         rows.push(Row::heading(load.title));
         for (name, style) in [("Standby", RowStyle::Plain), ("etcd", RowStyle::Baseline)] {
             let node = (style == RowStyle::Plain).then_some(&*node);
-            let case = Box::pin(start_and_measure(node, &programs, &load, options)).await;
+            let work = async |members: &[Server], groups: &[Cgroup]| {
+                measure(&name.to_lowercase(), members, groups, &load, options).await
+            };
+            let case = Box::pin(with_members(node, &programs, &[], options, work)).await;
             let case = case.map_err(failed("measure an overload"))?;
             let outcome = match case.kills {
                 0 => format!("p99 of {:.0} ms", case.p99_ms),
@@ -142,32 +154,46 @@ pub async fn run(options: &Options, json: Option<&Path>) -> standby_e2e::error::
     save(&Results { cases }, json)
 }
 
-/// Measures Standby if `node` is given, and otherwise etcd.
-async fn start_and_measure(
+/// Runs `work` on three new members with `flags`: Standby's if `node` is given, and otherwise etcd's.
+async fn with_members<T>(
     node: Option<&Path>,
     programs: &Programs,
-    load: &Load,
+    flags: &[String],
     options: &Options,
-) -> Result<Case> {
+    work: impl AsyncFnOnce(&[Server], &[Cgroup]) -> Result<T>,
+) -> Result<T> {
     let directory = tempfile::tempdir_in(cache_directory())?;
     let groups = (0..3).map(|_| Cgroup::with_memory(options.limit_mib << 20));
     let groups = groups.collect::<Result<Vec<_>>>()?;
+    let work = async |members: Vec<Server>| {
+        for (group, member) in groups.iter().zip(&members) {
+            group.add(member.pid.context("a member has exited")?)?;
+        }
+        work(&members, &groups).await
+    };
     let Some(node) = node else {
         let mut members = etcd::start(programs, directory.path(), 3).await?;
+        for member in members.iter_mut().filter(|_| !flags.is_empty()) {
+            member.kill().await?;
+            member.add_flags(flags);
+            member.start()?;
+        }
         let running = members.iter().map(|member| Server {
             url: member.url.clone(),
             pid: member.pid(),
         });
-        let case = measure("etcd", running.collect(), &groups, load, options).await;
+        let case = work(running.collect()).await;
         for member in &mut members {
             member.kill().await?;
         }
         return case;
     };
+    let limit = format!("--memory-limit={}Mi", options.limit_mib);
+    let flags: Vec<_> = flags.iter().chain([&limit]).map(String::as_str).collect();
     let spec = ClusterSpec {
         nodes: 3,
         parent: Some(directory.path()),
-        flags: &[&format!("--memory-limit={}Mi", options.limit_mib)],
+        flags: &flags,
         ..ClusterSpec::default()
     };
     let cluster = LoopbackCluster::start_with(node, spec).await?;
@@ -182,24 +208,17 @@ async fn start_and_measure(
             pid: cluster.node(at).pid(),
         });
     }
-    measure("standby", running, &groups, load, options).await
+    work(running).await
 }
 
 /// Sends the load to the last two members, as `NAME-ha` would. The timed client uses one of those too.
 async fn measure(
     system: &str,
-    members: Vec<Server>,
+    members: &[Server],
     groups: &[Cgroup],
     load: &Load,
     options: &Options,
 ) -> Result<Case> {
-    let pids = members
-        .iter()
-        .map(|member| member.pid.context("a member has exited"));
-    let pids = pids.collect::<Result<Vec<_>>>()?;
-    for (group, pid) in groups.iter().zip(&pids) {
-        group.add(*pid)?;
-    }
     let mut client = connect(&members[1].url).await.context("cannot connect")?;
     for key in 0..KEYS {
         let put = client.put(format!("{PREFIX}{key}"), vec![7; VALUE_BYTES], None);
@@ -242,7 +261,7 @@ async fn measure(
         sleep(PAUSE).await;
     }
     let kills = groups.iter().map(Cgroup::oom_kills).sum::<Result<u64>>()?;
-    let peaks = pids.iter().map(|pid| peak_mib(*pid));
+    let peaks = members.iter().filter_map(|member| member.pid).map(peak_mib);
     let peak_mib = peaks.map(|peak| peak.unwrap_or(options.limit_mib)).max();
     Ok(Case {
         name: format!("{system}-{}", load.name),

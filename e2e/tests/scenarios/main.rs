@@ -214,6 +214,7 @@ scenarios! {
     tenants::idle_connections: AllFailures.both_interfaces(),
     tenants::foreign_finalizer: AllFailures.etcd_only(),
     clients::auth_tenants: AllFailures.etcd_only(),
+    clients::shared_store: AllFailures.etcd_only().timeout(clients::shared_store::TIMEOUT),
     lifecycle::hibernate: AllFailures,
     lifecycle::adopt: AllFailures,
     failover::fence: AllFailures,

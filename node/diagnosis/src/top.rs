@@ -167,6 +167,38 @@ impl Table {
     }
 }
 
+/// What the connections of an etcd tenant hold at the end of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Holding {
+    /// The tenant's name.
+    pub user: String,
+    /// The number of its connections.
+    pub connections: u64,
+    /// The memory of its watchers and streams.
+    pub stream_bytes: u64,
+    /// All of its memory, with its connections and requests.
+    pub bytes: u64,
+}
+
+impl Holding {
+    /// Sums up `holdings` by user, and returns the `rows` largest.
+    pub fn largest<'a>(holdings: impl IntoIterator<Item = &'a Self>, rows: usize) -> Vec<Self> {
+        let mut sums = BTreeMap::<_, Self>::new();
+        for holding in holdings {
+            let sum = sums.entry(&holding.user).or_default();
+            sum.user.clone_from(&holding.user);
+            sum.connections = sum.connections.saturating_add(holding.connections);
+            sum.stream_bytes = sum.stream_bytes.saturating_add(holding.stream_bytes);
+            sum.bytes = sum.bytes.saturating_add(holding.bytes);
+        }
+        let mut sums: Vec<_> = sums.into_values().collect();
+        sums.sort_by_key(|sum| Reverse(sum.bytes));
+        sums.truncate(rows);
+        sums
+    }
+}
+
 /// The result of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -181,12 +213,20 @@ pub struct Report {
     pub groups: Table,
     /// ZEO's unresolved conflicts by class, as `failures`.
     pub conflicts: Table,
+    /// What the tenants of a shared etcd store hold.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<Holding>,
+    /// etcd's watchers of keys with the run's prefix.
+    pub watchers: u64,
+    /// etcd's puts, deletions and transactions on keys with that prefix.
+    pub writes: u64,
 }
 
 impl Report {
     /// Sums up the reports of several nodes, with up to `rows` rows in each table.
     pub fn merge(reports: &[Self], rows: usize) -> Self {
         let table = |of: fn(&Self) -> &Table| Table::merge(reports.iter().map(of), rows);
+        let sum = |of: fn(&Self) -> u64| reports.iter().map(of).fold(0, u64::saturating_add);
         Self {
             millis: reports
                 .iter()
@@ -197,6 +237,9 @@ impl Report {
             methods: table(|report| &report.methods),
             groups: table(|report| &report.groups),
             conflicts: table(|report| &report.conflicts),
+            tenants: Holding::largest(reports.iter().flat_map(|report| &report.tenants), rows),
+            watchers: sum(|report| report.watchers),
+            writes: sum(|report| report.writes),
         }
     }
 }
@@ -219,6 +262,7 @@ struct Tables {
     methods: Groups<Load>,
     groups: Groups<Load>,
     conflicts: Groups<Load>,
+    writes: u64,
 }
 
 /// Why a run cannot start.
@@ -237,6 +281,7 @@ impl Top {
             methods: Groups::new(TOP_GROUPS_MAX),
             groups: Groups::new(TOP_GROUPS_MAX),
             conflicts: Groups::new(TOP_GROUPS_MAX),
+            writes: 0,
         });
         self.0.is_running.store(true, Ordering::Relaxed);
         Ok(Run {
@@ -285,6 +330,8 @@ impl Run {
             methods: Table::of(tables.methods, Row::named),
             groups: Table::of(tables.groups, Row::named),
             conflicts: Table::of(tables.conflicts, Row::named),
+            writes: tables.writes,
+            ..Report::default()
         }
     }
 
@@ -361,6 +408,12 @@ impl Source {
                 run.groups.add(group, load);
             }
         });
+    }
+
+    /// Counts a call that may have changed `key`.
+    pub fn count_write(&self, key: &[u8]) {
+        self.top
+            .count(|run| run.writes += u64::from(run.grouping.group(key).is_some()));
     }
 
     /// Counts a transaction that failed because of a conflict on an object of `class`.

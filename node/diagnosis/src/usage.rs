@@ -75,6 +75,22 @@ pub struct Rewritten {
     pub bytes: u64,
 }
 
+/// What an etcd user with a quota stores.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TenantUsage {
+    /// Its name.
+    pub user: String,
+    /// The size of all retained versions in its writable ranges.
+    pub disk_bytes: u64,
+    /// The memory of their keys.
+    pub memory_bytes: u64,
+    /// What counts toward the quota.
+    pub used_bytes: u64,
+    /// The quota.
+    pub quota_bytes: u64,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct History {
     versions: u64,
@@ -106,6 +122,9 @@ pub struct Usage {
     pub database_bytes: u64,
     /// The size at which writes are refused.
     pub quota_bytes: Option<u64>,
+    /// The largest tenants, if they have a quota.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<TenantUsage>,
     /// The sum of `groups` and `rest`.
     pub total: Size,
     /// The largest groups.

@@ -22,7 +22,7 @@ mod reading;
 mod sending;
 mod throttle;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -67,6 +67,8 @@ struct Shared {
     /// Set once the call holds memory that the budget can evict.
     registration: OnceLock<Registration>,
     trace: Option<Trace>,
+    /// The number of turns that it has asked for.
+    turns: AtomicU32,
     open: OpenCall,
 }
 
@@ -80,6 +82,7 @@ impl Call {
             release_backlog: OnceLock::new(),
             registration: OnceLock::new(),
             trace: connection.source.get().cloned().map(Trace::new),
+            turns: AtomicU32::new(0),
             open: connection.count_call(kind),
         });
         Self { shared }
@@ -103,6 +106,10 @@ impl Call {
     /// Returns whether the node has the memory for this call. If not, the caller must refuse it.
     pub(crate) fn admit(&self) -> bool {
         self.shared.connection.admit(&self.shared.open)
+    }
+
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.shared.connection
     }
 
     pub(crate) fn account(&self) -> &Arc<Account> {

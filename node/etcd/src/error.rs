@@ -36,6 +36,16 @@ pub enum EtcdError {
     FutureRevision,
     #[error("etcdserver: mvcc: {SPACE_EXCEEDED}")]
     NoSpace,
+    /// Specific to Standby. It contains etcd's text for a full store, which alerts and runbooks search for.
+    #[error(
+        "{STANDBY_PREFIX} {SPACE_EXCEEDED}: the user \"{user}\" uses {used_bytes} bytes of its quota of \
+         {quota_bytes}, with its history and its keys' memory; delete keys, and wait for the next compaction"
+    )]
+    TenantQuota {
+        user: String,
+        used_bytes: u64,
+        quota_bytes: u64,
+    },
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
     #[error("etcdserver: requested lease not found")]
@@ -122,6 +132,7 @@ impl EtcdError {
             }
             Self::ListingExpired => Limit::SlowClient,
             Self::NoSpace => Limit::Space,
+            Self::TenantQuota { .. } => Limit::TenantQuota,
             _ => return None,
         })
     }
@@ -141,6 +152,7 @@ impl EtcdError {
             | Self::TxnTooDeep => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
             Self::NoSpace
+            | Self::TenantQuota { .. }
             | Self::TooManyRequests(_)
             | Self::ResponseTooLarge
             | Self::ListingTooLarge => Code::ResourceExhausted,

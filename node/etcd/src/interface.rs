@@ -84,6 +84,9 @@ impl Interface for Etcd {
         let engine_options = memory.size_engine(&engine_options());
         let engine = dir.open_engine(dir.path(), &engine_options)?;
         let mut state = EtcdState::open_within(engine, memory)?;
+        if options.tenant_quota_bytes.is_some() {
+            state.count_tenants()?;
+        }
         let view = state.view();
         let hub = WatchHub::new(view.current_revision());
         hub.limit(view.memory());

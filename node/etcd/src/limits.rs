@@ -549,3 +549,21 @@ pub const USAGE_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of attempts at a usage scan. If compactions overtake the last one too, it reports
 /// an inexact result.
 pub const USAGE_ATTEMPTS: u32 = 2;
+
+/// The versions that one step counts after a tenant's ranges have changed. Tests take many steps.
+pub const LEDGER_VERSIONS_PER_STEP: usize = if cfg!(test) { 3 } else { 4_096 };
+/// The smallest value of `--tenant-quota-bytes`.
+pub const TENANT_QUOTA_MIN_BYTES: u64 = 1 << 20;
+/// The largest update that counts as small for a tenant's quota. Kubernetes' leader leases have under 600 bytes.
+pub const TENANT_SMALL_UPDATE_BYTES: u64 = 2 << 10;
+/// The largest write that does not wait behind its tenant's large ones.
+pub const TENANT_SMALL_WRITE_BYTES: u32 = 4 << 10;
+/// The size of the large writes that a tenant may have in flight, and again of its small ones, which
+/// each count as [`TENANT_SMALL_WRITE_BYTES`]. Every other tenant's write waits behind these in the log.
+pub const TENANT_WRITES_BYTES: u32 = 2 << 20;
+/// The size of the writes that may wait for their tenants' earlier ones, over all tenants.
+pub const TENANT_BACKLOG_BYTES: u64 = 512 << 20;
+/// How long a write waits for its tenant's earlier ones.
+pub const TENANT_WRITE_WAIT: Duration = Duration::from_secs(30);
+/// A call that needs more turns than this is a long read.
+pub const SHORT_READ_TURNS: u32 = 4;

@@ -14,11 +14,13 @@ mod pool;
 mod pressure;
 mod reclaimer;
 mod shares;
+mod tenants;
 mod victims;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use standby_diagnosis::top::Holding;
 use standby_interface::budget::Budget;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::FjallOptions;
@@ -270,6 +272,20 @@ impl Memory {
     /// The account for memory that belongs to no single connection.
     pub(crate) fn own_account(&self) -> &Arc<Account> {
         self.used.own_account.get_or_init(|| self.open_account())
+    }
+
+    /// Sets the number of connections that the open file limit allows, of which no tenant may take all.
+    pub(crate) fn set_connections_max(&self, connections: u64) {
+        self.used
+            .pool
+            .tenants
+            .connections_max
+            .get_or_init(|| connections);
+    }
+
+    /// What each connected tenant holds.
+    pub(crate) fn holdings(&self) -> Vec<Holding> {
+        self.used.pool.tenants.holdings()
     }
 
     pub(crate) fn make_reclaimable(&self, account: &Arc<Account>) -> Reclaimable {

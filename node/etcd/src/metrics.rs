@@ -1,6 +1,7 @@
 //! Metrics of requests, client traffic and the database's size, under etcd's names.
 
 mod grpc;
+mod tenants;
 
 use std::sync::LazyLock;
 
@@ -50,6 +51,7 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
     registry.register(Box::new(TRAFFIC.received.clone()))?;
     registry.register(Box::new(counters::PUTS.clone()))?;
     registry.register(Box::new(counters::DELETES.clone()))?;
+    tenants::register(node, registry)?;
     let minor = ETCD_CLUSTER_VERSION.trim_end_matches(".0");
     for (name, label, version) in [
         ("etcd_server_version", "server_version", ETCD_VERSION),

@@ -21,6 +21,7 @@ pub(crate) use audit::{AuthChange, Deletions, TxnStep, deleted_at};
 
 /// The methods that wait for other clients by design.
 const WAITING_METHODS: [&str; 2] = ["Lock", "Campaign"];
+const WRITING_METHODS: [&str; 3] = ["Put", "DeleteRange", "Txn"];
 
 /// The notes about one call, and the connection that it came from.
 pub(crate) struct Trace {
@@ -133,6 +134,9 @@ impl Trace {
         self.source.count_method(method.as_bytes(), &load);
         if let Some(key) = &notes.key {
             self.source.count_key(key, &load);
+            if WRITING_METHODS.contains(&method) {
+                self.source.count_write(key);
+            }
         }
     }
 

@@ -22,7 +22,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 pub use eviction::{Eviction, Holder, Pace, Registration};
-pub use turns::{Client, Turn};
+pub use turns::{Client, Group, Turn};
 
 /// The memory for responses. Clones share it.
 #[derive(Clone)]

@@ -59,6 +59,12 @@ impl ConnectionSlots {
         }
     }
 
+    /// The number of slots.
+    #[must_use]
+    pub const fn capacity(&self) -> usize {
+        self.connections
+    }
+
     /// Closes one idle connection, and returns whether there was any.
     #[must_use]
     pub fn evict_idle(&self) -> bool {

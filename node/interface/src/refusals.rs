@@ -45,6 +45,10 @@ pub enum Limit {
     Throttle,
     /// The memory of the whole node, which the connections that hold the most give back.
     LargestHolder,
+    /// What one tenant may store.
+    TenantQuota,
+    /// One tenant's part of the connections, the memory and the waiting writes.
+    TenantShare,
 }
 
 static REFUSALS: LazyLock<IntCounterVec> = LazyLock::new(|| {
@@ -57,7 +61,7 @@ static LOG_LIMITS: [LogLimit; Limit::ALL.len()] =
 
 impl Limit {
     /// Every limit, in the order of their declaration.
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 19] = [
         Self::Connections,
         Self::Handshake,
         Self::Calls,
@@ -75,6 +79,8 @@ impl Limit {
         Self::Maintenance,
         Self::Throttle,
         Self::LargestHolder,
+        Self::TenantQuota,
+        Self::TenantShare,
     ];
 
     /// Its name in the metric and in the log.
@@ -98,6 +104,8 @@ impl Limit {
             Self::Maintenance => "maintenance",
             Self::Throttle => "throttle",
             Self::LargestHolder => "largest_holder",
+            Self::TenantQuota => "tenant_quota",
+            Self::TenantShare => "tenant_share",
         }
     }
 
@@ -136,6 +144,10 @@ impl Limit {
             }
             Self::LargestHolder => {
                 "memory is exhausted; closing a connection that holds the most; raise the memory limit"
+            }
+            Self::TenantQuota => "a tenant has reached its quota; `kubectl standby usage` names it",
+            Self::TenantShare => {
+                "a tenant holds more than its share of a full node; `kubectl standby top` names it"
             }
             Self::Maintenance => {
                 "too many snapshots, hashes, defragmentations or alarms at once; retry later"

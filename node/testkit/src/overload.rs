@@ -143,6 +143,38 @@ impl Script {
         Self::grpc("KV/Put", &[request], calls)
     }
 
+    /// Adds an authentication token to each gRPC call.
+    #[must_use]
+    pub fn with_token(self, token: &str) -> Self {
+        // HPACK continues a length of 127 or more as protobuf's varints do.
+        let mut field = b"\0\x05token".to_vec();
+        field.push(token.len().min(127).to_le_bytes()[0]);
+        if let Some(rest) = token.len().checked_sub(127) {
+            prost::encoding::encode_varint(rest as u64, &mut field);
+        }
+        field.extend(token.as_bytes());
+        let mut out = HTTP2_PREFACE.to_vec();
+        let mut rest = &self.bytes[out.len()..];
+        while let Some((&[a, b, c, kind, flags, ref stream @ ..], after)) =
+            rest.split_first_chunk::<9>()
+        {
+            let payload;
+            (payload, rest) = after.split_at(u32::from_be_bytes([0, a, b, c]) as usize);
+            let added = if kind == HEADERS { &field[..] } else { &[] };
+            frame(
+                &mut out,
+                kind,
+                flags,
+                u32::from_be_bytes(*stream),
+                &[payload, added].concat(),
+            );
+        }
+        Self {
+            bytes: out.into(),
+            ..self
+        }
+    }
+
     /// Makes the gRPC calls once on a new connection, and reads their responses after `pause`. Returns
     /// the size of the smallest, which is 0 if a call was refused.
     pub async fn run_once(

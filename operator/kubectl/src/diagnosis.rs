@@ -11,6 +11,9 @@ use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde::Serialize;
 use standby_api::v1alpha1::{Interface, NodeRole, StandbyCluster};
+use standby_diagnosis::client::Login;
+use standby_diagnosis::endpoint::Query;
+use standby_diagnosis::limits::NAME_BYTES_MAX;
 use standby_diagnosis::top::Report;
 use standby_diagnosis::usage::Usage;
 
@@ -20,7 +23,7 @@ use crate::client::{ApiCall, ApiClient, with_timeout};
 use crate::cluster::{full_name, members};
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::limits::{API_CALL_MS, CLIENTS_NAMED_MAX};
+use crate::limits::{ACTIVITY_WINDOW, API_CALL_MS, CLIENTS_NAMED_MAX};
 use crate::output::ProgressLine;
 
 /// Output of `usage`.
@@ -165,6 +168,30 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
         pods: pods_of(api, &cluster, &report).await,
         report,
     })
+}
+
+/// Briefly counts the load on the keys with `prefix`. Returns `None` if no node answers.
+pub(crate) async fn activity(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+    login: Option<Login>,
+    prefix: &[u8],
+) -> Option<Report> {
+    let mut query = Query {
+        duration: ACTIVITY_WINDOW,
+        ..Query::default()
+    };
+    query.grouping.prefix = prefix[..prefix.len().min(NAME_BYTES_MAX)].to_vec();
+    let nodes = Nodes::with_login(api, cluster, login, query);
+    let names = nodes_of(cluster).ok()?;
+    let results = join_all(
+        names
+            .iter()
+            .map(|name| tokio::time::timeout(3 * ACTIVITY_WINDOW, nodes.top(name))),
+    )
+    .await;
+    let reports: Vec<_> = results.into_iter().flatten().flatten().collect();
+    (!reports.is_empty()).then(|| Report::merge(&reports, 0))
 }
 
 /// Finds the pods of the busiest clients by their addresses, among the pods that the user may list.

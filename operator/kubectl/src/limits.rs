@@ -98,3 +98,5 @@ pub const SELFTEST_DISK_WARNING_MS: u64 = 10;
 pub const SELFTEST_DISK_FAILURE_MS: u64 = 50;
 /// Maximum size of an agent's output, of which each answer takes a short line.
 pub const SELFTEST_OUTPUT_BYTES: u64 = 1 << 20;
+/// For how long `rewind` looks for other clients of its keys. Kubernetes' leaders write every 2 s.
+pub const ACTIVITY_WINDOW: std::time::Duration = std::time::Duration::from_millis(2_500);

@@ -11,7 +11,8 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
-use standby_rewind::etcd::{self, Etcd, Plan};
+use standby_diagnosis::client::Login;
+use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
@@ -21,8 +22,10 @@ use crate::cli::Rewind;
 use crate::client::ApiClient;
 use crate::cluster::full_name;
 use crate::connect::login;
+use crate::diagnosis::activity;
 use crate::document::Header;
 use crate::error::{Error, Result};
+use crate::limits::ACTIVITY_WINDOW;
 use crate::output::Output;
 use crate::request::check_confirmation;
 use crate::terminal::interrupted;
@@ -202,25 +205,68 @@ impl<'a> Run<'a> {
         result.map_err(|cause| self.advice.explain(cause, None))
     }
 
-    async fn etcd_client(&self, cluster: &'a StandbyCluster) -> Result<Etcd<Route<'a>>> {
+    async fn login(&self, cluster: &StandbyCluster) -> Result<Option<Login>> {
         let user = self.args.user.as_deref();
         let password = self.args.password_file.as_deref();
-        let login = login(self.api, cluster, user, password).await?;
+        login(self.api, cluster, user, password).await
+    }
+
+    /// Returns a warning if other clients use the selected keys. A rewind of one key is atomic, and needs none.
+    async fn check_other_clients(&self, login: Option<Login>) -> Option<String> {
+        let prefix = match flags::keys(self.args)? {
+            Keys::One(_) => return None,
+            Keys::Prefix(prefix) => prefix,
+            Keys::All => Vec::new(),
+        };
+        let finding = match activity(self.api, self.cluster, login, &prefix).await {
+            Some(load) if load.watchers == 0 && load.writes == 0 => return None,
+            Some(load) => format!(
+                "other clients use these keys (watchers: {}, writes in {ACTIVITY_WINDOW:?}: {})",
+                load.watchers, load.writes
+            ),
+            None => {
+                "cannot check for other clients of these keys, which needs the root role".to_owned()
+            }
+        };
+        Some(format!(
+            "{finding}; they see a partial result, on which Kubernetes' garbage collector deletes objects, \
+             so stop a kube-apiserver first"
+        ))
+    }
+
+    async fn etcd_client(
+        &self,
+        cluster: &'a StandbyCluster,
+        login: Option<Login>,
+    ) -> Result<Etcd<Route<'a>>> {
         let route = Route::open(self.api, cluster).await?;
         Ok(Etcd::new(route, login, self.display()))
     }
 
     /// Returns the report, and the file with the old and new values if one was saved or read.
     async fn etcd(&self) -> Result<(Report, Option<PathBuf>)> {
-        let mut etcd = self.etcd_client(self.cluster).await?;
+        let login = self.login(self.cluster).await?;
+        let mut etcd = self.etcd_client(self.cluster, login.clone()).await?;
         etcd.identity = self.cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
+        let warning = Box::pin(self.check_other_clients(login)).await;
+        if let Some(warning) = warning
+            .as_ref()
+            .filter(|_| self.args.apply && !self.args.quiet)
+        {
+            // The user can still interrupt the command. A closed pipe is ignored.
+            let _ = writeln!(std::io::stderr(), "warning: {warning}");
+        }
+        let with_warning = |mut report: Report| {
+            report.warnings.extend(warning);
+            report
+        };
         let plan = self.plan(&mut etcd).await?;
         let file_to_apply = plan.file().map(Path::to_owned);
         let given_file = flags::saved_file(self.args).map(|(path, _)| path);
         let file = file_to_apply.as_deref().or(given_file).map(Path::to_owned);
         if !self.args.apply {
-            return Ok((plan.preview(), file));
+            return Ok((with_warning(plan.preview()), file));
         }
         if let Some(path) = &file_to_apply
             && given_file.is_none()
@@ -236,7 +282,7 @@ impl<'a> Run<'a> {
         let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
         let report =
             applied.map_err(|cause| self.advice.explain(cause, file_to_apply.as_deref()))?;
-        Ok((report, file))
+        Ok((with_warning(report), file))
     }
 
     /// Reads the changes from the file of an earlier run, or finds them by comparing the keys.
@@ -254,7 +300,9 @@ impl<'a> Run<'a> {
             let request = etcd::Request {
                 keys: flags::keys(args).expect("the flags were checked"),
                 source: match self.copy {
-                    Some(copy) => etcd::Source::Copy(self.etcd_client(copy).await?),
+                    Some(copy) => {
+                        etcd::Source::Copy(self.etcd_client(copy, self.login(copy).await?).await?)
+                    }
                     None => etcd::Source::Revision(args.revision.expect("a target is required")),
                 },
                 missing_only: args.missing_only,

@@ -64,7 +64,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     rotate_root_password(env, &db).await
 }
 
-fn unexpected(error: impl Debug) -> Error {
+pub(super) fn unexpected(error: impl Debug) -> Error {
     Error::Unexpected(format!("{error:?}"))
 }
 
@@ -73,13 +73,13 @@ fn expect_error<T>(result: std::result::Result<T, impl Debug>, text: &str) -> Re
     ensure(seen.contains(text), || format!("not {text:?}: {seen}"))
 }
 
-struct Authority {
-    certificate: String,
+pub(super) struct Authority {
+    pub(super) certificate: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    fn new() -> std::result::Result<Self, rcgen::Error> {
+    pub(super) fn new() -> std::result::Result<Self, rcgen::Error> {
         let mut params = named("tenants");
         let key = KeyPair::generate()?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -90,7 +90,7 @@ impl Authority {
     }
 
     /// `target`, with a client certificate for the user `name`.
-    fn certify(&self, target: &Target, name: &str) -> Result<Target> {
+    pub(super) fn certify(&self, target: &Target, name: &str) -> Result<Target> {
         let key = KeyPair::generate().map_err(unexpected)?;
         let certificate = named(name).signed_by(&key, &self.issuer);
         let mut target = target.clone();
@@ -107,7 +107,7 @@ fn named(name: &str) -> CertificateParams {
     params
 }
 
-async fn store_secret(env: &TestEnv, name: &str, data: Value) -> Result<()> {
+pub(super) async fn store_secret(env: &TestEnv, name: &str, data: Value) -> Result<()> {
     let metadata = json!({"name": name, "namespace": env.namespace});
     let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
     secret["stringData"] = data;
@@ -125,7 +125,7 @@ async fn try_connect(target: &Target, user: Option<(&str, &str)>) -> Result<Clie
     Ok(client)
 }
 
-async fn connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
+pub(super) async fn connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
     poll_until("a connection", POD_REPLACED_TIMEOUT, async || {
         let connected = try_connect(target, user).await;
         connected.map_err(|error| format!("{error:?}"))
@@ -164,7 +164,11 @@ async fn expect_auth_from_the_start(db: &Database<'_>) -> Result<()> {
 }
 
 /// The calls of Kamaji's etcd driver, in its order.
-async fn add_tenant(admin: &mut Client, name: &str, password: Option<&str>) -> Result<()> {
+pub(super) async fn add_tenant(
+    admin: &mut Client,
+    name: &str,
+    password: Option<&str>,
+) -> Result<()> {
     expect_error(admin.user_get(name).await, "user name not found")?;
     let options = password
         .is_none()

@@ -1,4 +1,4 @@
-//! The chart's preset `kamaji` holds the connections of a hundred tenants, each with a watch. All
+//! The chart's preset `kamaji` holds the connections of 50 tenants on the member ports, each with a watch. All
 //! watches resume after the loss of the primary's host.
 
 use std::time::{Duration, Instant};
@@ -18,12 +18,13 @@ use crate::runner::TestEnv;
 use crate::support::relays::{RELAY_CONTAINER, relay_on, restarts};
 use crate::support::{backups, cert_manager};
 
-/// Each tenant has two API servers, and an empty one holds 61 connections.
-const CONNECTIONS: usize = 100 * 2 * 61;
+/// Each tenant has two API servers, and an empty one holds 61 connections. Each takes six open files in one
+/// of two relays, and some test machines allow only 20,000.
+const CONNECTIONS: usize = 50 * 2 * 61;
 /// An API server waits this long for its store.
 const DEADLINE: Duration = Duration::from_mins(1);
 /// The hosts are too small for the default request of CPU.
-const VALUES: &str = "--set=preset=kamaji,kamaji.createDataStore=false,spec.storage.size=1Gi,\
+const VALUES: &str = "--set=preset=kamaji,kamaji.createDataStore=false,spec.relay.memberPorts=true,spec.storage.size=1Gi,\
     spec.storage.deletionPolicy=Delete,spec.resources.requests.cpu=10m";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
@@ -48,8 +49,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     hosts.retain(|host| host.name != primary_host.name);
     let root = cert_manager::credentials(env, "db-kamaji-root").await?;
     let names = [("db-relay".to_owned(), db.service_address("relay").await?)];
-    // On the member ports, each relay would need more open files than some test machines allow.
-    let endpoints = Address::Relay.endpoints(&db).await?;
+    let endpoints = Address::MemberPorts.endpoints(&db).await?;
     let began = Instant::now();
     let mut groups = Vec::new();
     for host in &hosts {

@@ -32,6 +32,7 @@ pub mod relay_starved;
 pub mod relay_stopped;
 pub mod relay_unserved_hosts;
 pub mod relay_without_dns;
+pub mod shared_store;
 pub mod slow_service_updates;
 pub mod vault_failover;
 pub mod watchers_resume;

@@ -57,6 +57,13 @@ impl KeySet {
         Self(ranges)
     }
 
+    /// The first key and the end of each range.
+    pub fn bounds(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
+        self.0
+            .iter()
+            .map(|range| (&range.start, range.end.as_ref()))
+    }
+
     fn containing(&self, key: &[u8]) -> Option<&Range> {
         let after = self.0.partition_point(|range| range.start[..] <= *key);
         self.0[..after].last().filter(|range| range.ends_after(key))

@@ -42,6 +42,11 @@ pub(crate) struct User {
 }
 
 impl User {
+    /// The first key and the end of each range that the user may write. `None` means no end.
+    pub fn writable_ranges(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
+        self.writable.bounds()
+    }
+
     pub fn has_role(&self, role: &str) -> bool {
         self.record.roles.iter().any(|name| name == role)
     }
@@ -79,6 +84,23 @@ impl Default for AuthStore {
 }
 
 impl AuthStore {
+    /// The users without the root role.
+    pub fn tenants(&self) -> impl Iterator<Item = (&str, &User)> {
+        let users = self
+            .users
+            .iter()
+            .map(|(name, user)| (name.as_str(), &**user));
+        users.filter(|(_, user)| !user.is_root)
+    }
+
+    /// Whether the clients of `name` must leave a share of the node to other tenants. A certificate can
+    /// outlive its user, so that includes unknown names.
+    pub fn has_neighbors(&self, name: &str) -> bool {
+        self.enabled
+            && self.users.get(name).is_none_or(|user| !user.is_root)
+            && self.tenants().any(|(other, _)| other != name)
+    }
+
     /// Takes in an engine pair, or its removal. Loading and applying both go through here, so memory
     /// and engine cannot differ.
     pub fn set(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {

@@ -12,6 +12,7 @@ use standby_interface::budget::Client;
 use standby_interface::{Limit, Slot};
 use tokio_util::sync::CancellationToken;
 
+use crate::auth::AuthStore;
 use crate::limits::{
     MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, MEMORY_LASTING_CALL_BYTES,
     MEMORY_TABLE_ENTRY_BYTES, MEMORY_WATCH_STREAM_BYTES, RECONNECT_GRACE, TABLE_ENTRIES_MIN,
@@ -107,6 +108,18 @@ impl Connection {
     /// Whether the node has the memory to start serving this connection.
     pub(crate) fn fits(&self) -> bool {
         self.buffers.fits()
+    }
+
+    /// Makes this a connection of `user`, if that is the first tenant to use it. If that tenant has too many,
+    /// this closes the connection.
+    pub(crate) fn identify(&self, auth: &AuthStore, user: &str) {
+        if self.account.has_tenant() || !auth.has_neighbors(user) {
+            return;
+        }
+        self.client.join(self.account.assign(user));
+        if !self.account.may_stay() {
+            self.account.abort.raise(Limit::TenantShare);
+        }
     }
 
     /// Ends the watch and keep-alive streams with a status after which clients resume them. Resolves

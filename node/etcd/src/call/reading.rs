@@ -4,6 +4,7 @@
 //! outgrows that, it either becomes a [listing](crate::listing), or starts again in a turn, with
 //! more memory at each attempt. A range that is likely to be large becomes a listing at once.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use standby_interface::Limit;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 use super::Call;
 use crate::blocking::run_blocking;
 use crate::error::EtcdError;
-use crate::limits::{INLINE_READ_BYTES_MIN, INLINE_READ_KEYS, TURN_WAIT_MS};
+use crate::limits::{INLINE_READ_BYTES_MIN, INLINE_READ_KEYS, SHORT_READ_TURNS, TURN_WAIT_MS};
 use crate::memory::{Allowance, Attempt};
 
 /// How much work a read may be, judged by its request.
@@ -103,7 +104,8 @@ impl Call {
     /// Waits for a turn, and for `bytes` of the budget.
     pub(crate) async fn turn(&self, bytes: u64) -> Result<(Turn, Reservation), EtcdError> {
         let limit = Duration::from_millis(TURN_WAIT_MS);
-        let granted = timeout(limit, self.client().turn(bytes)).await;
+        let is_long = self.shared.turns.fetch_add(1, Ordering::Relaxed) >= SHORT_READ_TURNS;
+        let granted = timeout(limit, self.client().turn_of_read(bytes, is_long)).await;
         granted.map_err(|_| {
             Limit::ResponseMemory.record(None);
             EtcdError::Timeout

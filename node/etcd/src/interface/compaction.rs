@@ -88,6 +88,7 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
     let mut samples = RevisionSamples::default();
     samples.record(node.view().current_revision());
     let mut backoff = CompactionBackoff::default();
+    let mut keys = node.view().key_count();
     loop {
         let old = tokio::select! {
             _ = sample_ticks.tick() => {
@@ -96,10 +97,15 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
             }
             _ = pressure_checks.tick() => {
                 let view = node.view();
+                let keys_before = std::mem::replace(&mut keys, view.key_count());
                 // Canceling watches is better than refusing writes.
                 if !node.is_near_quota() || node.role().role != Role::Primary {
                     backoff = CompactionBackoff::default();
                     samples.recent().filter(|_| view.needs_compaction())
+                } else if keys < keys_before {
+                    // Someone is making room, and only a compaction that includes the deletions frees it.
+                    backoff = CompactionBackoff::default();
+                    Some(view.current_revision())
                 } else if backoff.is_due() {
                     let recent = samples.recent().filter(|old| *old > view.compacted_revision());
                     recent.or(Some(view.current_revision()))

@@ -11,7 +11,7 @@ use crate::auth::AuthOptions;
 use crate::limits::{
     COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, DEFAULT_QUOTA_BYTES,
     MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
-    WATCH_PROGRESS_INTERVAL_MIN_MS,
+    TENANT_QUOTA_MIN_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
 };
 use crate::services::node::RequestLimits;
 
@@ -28,6 +28,11 @@ pub struct EtcdOptions {
     #[arg(long, env = "STANDBY_QUOTA_BACKEND_BYTES", value_name = "BYTES|half-disk", value_parser = quota,
           allow_negative_numbers = true)]
     pub quota_backend_bytes: Option<Quota>,
+
+    /// What each user without the root role may store, with its history, such as 400Mi. It takes effect
+    /// while authentication is enabled, and needs automatic compaction by age.
+    #[arg(long, env = "STANDBY_TENANT_QUOTA_BYTES", value_name = "SIZE", value_parser = tenant_quota)]
+    pub tenant_quota_bytes: Option<u64>,
 
     /// Compact history older than this: milliseconds or a duration such as 1h, at least 1m. 0 leaves
     /// compaction to clients. Default: compact only when the quota is nearly reached, or 0 with
@@ -77,6 +82,7 @@ impl EtcdOptions {
         RequestLimits {
             bytes: self.max_request_bytes.unwrap_or(default.bytes),
             txn_ops: self.max_txn_ops.unwrap_or(default.txn_ops),
+            tenant_quota_bytes: self.tenant_quota_bytes,
         }
     }
 
@@ -105,6 +111,13 @@ impl InterfaceOptions for EtcdOptions {
         if self.compaction.retention()?.is_some() && self.auto_compaction_retention_ms.is_some() {
             let both = "--auto-compaction-retention and --auto-compaction-retention-ms";
             return Err(format!("{both} are alternatives; give only one"));
+        }
+        if self.tenant_quota_bytes.is_some()
+            && !matches!(self.retention(standalone), Retention::Milliseconds(_))
+        {
+            let problem = "--tenant-quota-bytes needs compaction by age, such as --auto-compaction-retention=5m, \
+                           because a deletion frees nothing until it is compacted";
+            return Err(problem.to_owned());
         }
         Ok(())
     }
@@ -138,6 +151,11 @@ fn quota(text: &str) -> Result<Quota, String> {
     }
     let bytes = parse_size(text).map(Quota::Bytes);
     bytes.map_err(|expected| format!("{expected}, or half-disk"))
+}
+
+fn tenant_quota(text: &str) -> Result<u64, String> {
+    let given = Some(parse_size(text)?).filter(|bytes| *bytes >= TENANT_QUOTA_MIN_BYTES);
+    given.ok_or_else(|| "must be at least 1Mi".to_owned())
 }
 
 fn within(given: u64, range: RangeInclusive<usize>) -> Result<usize, String> {

@@ -4,10 +4,14 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use standby_interface::Limit;
+use standby_interface::budget::Group;
+use tokio::sync::SemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::pool::{Charged, Pool, Purpose};
 use super::pressure::{Demand, Pressure};
+use super::tenants::Tenant;
+use crate::error::EtcdError;
 use crate::limits::MEMORY_CALL_BYTES;
 
 /// A connection's charges and calls, and the signals with which the node takes them back.
@@ -15,6 +19,7 @@ use crate::limits::MEMORY_CALL_BYTES;
 pub(crate) struct Account {
     pool: Arc<Pool>,
     pub(super) charged: Charged,
+    pub(super) tenant: OnceLock<Arc<Tenant>>,
     /// The open calls of every kind.
     pub calls: AtomicU64,
     pub watch_streams: AtomicU64,
@@ -56,6 +61,7 @@ impl Account {
         Arc::new(Self {
             pool: Arc::clone(pool),
             charged: Charged::default(),
+            tenant: OnceLock::new(),
             calls: AtomicU64::new(0),
             watch_streams: AtomicU64::new(0),
             reconnect: Signal::default(),
@@ -71,6 +77,7 @@ impl Account {
             account: Arc::clone(self),
             purpose,
             bytes: 0,
+            tenant_bytes: 0,
         };
         charge.resize(bytes);
         charge
@@ -86,6 +93,53 @@ impl Account {
     pub fn passing_calls(&self) -> u64 {
         self.charged.of(Purpose::Call) / MEMORY_CALL_BYTES
     }
+
+    pub fn has_tenant(&self) -> bool {
+        self.tenant.get().is_some()
+    }
+
+    /// Makes this a connection of the tenant `name`, unless it has one. Returns the tenant's share of the turns.
+    pub fn assign(&self, name: &str) -> &Group {
+        &self
+            .tenant
+            .get_or_init(|| self.pool.tenants.join(name))
+            .turns
+    }
+
+    /// Whether the connection's tenant may have this connection too.
+    pub fn may_stay(&self) -> bool {
+        let Pool {
+            charged, tenants, ..
+        } = &*self.pool;
+        self.tenant.get().is_none_or(|tenant| {
+            let max = tenants.connections_max.get().copied().unwrap_or(u64::MAX);
+            tenants
+                .share(tenant.charged.connections())
+                .may_take(charged.connections().min(max), max)
+                && self.pool.check().is_none_or(|usage| {
+                    !usage.is_kept_from(tenants.share(tenant.charged.lasting()))
+                })
+        })
+    }
+
+    /// Waits until the connection's tenant may have a write of `bytes` in flight.
+    pub async fn write_permit(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, EtcdError> {
+        let Some(tenant) = self.tenant.get().filter(|_| bytes > 0) else {
+            return Ok(None);
+        };
+        let permit = self.pool.tenants.write_permit(tenant, bytes).await;
+        permit
+            .map(Some)
+            .ok_or(EtcdError::TooManyRequests(Limit::TenantShare))
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        if let Some(tenant) = self.tenant.get() {
+            self.pool.tenants.leave(tenant);
+        }
+    }
 }
 
 /// Memory that counts toward the pool and toward one connection until this is dropped.
@@ -94,6 +148,8 @@ pub(crate) struct Charge {
     account: Arc<Account>,
     purpose: Purpose,
     bytes: u64,
+    /// What the tenant is charged. That is less if the connection got its tenant only afterwards.
+    tenant_bytes: u64,
 }
 
 impl Charge {
@@ -113,6 +169,13 @@ impl Charge {
                 charged.subtract(self.purpose, self.bytes - bytes);
             }
         }
+        if let Some(tenant) = account.tenant.get() {
+            // The sum wraps, so this also subtracts.
+            tenant
+                .charged
+                .add(self.purpose, bytes.wrapping_sub(self.tenant_bytes));
+            self.tenant_bytes = bytes;
+        }
         if bytes < self.bytes && self.purpose.is_passing() {
             account.stalled_passes.store(0, Relaxed);
         }
@@ -129,15 +192,26 @@ impl Charge {
         fits
     }
 
+    /// Whether the connection's tenant holds more than an equal share of such memory.
+    pub fn is_above_share(&self) -> bool {
+        let Account { pool, tenant, .. } = &*self.account;
+        let share = tenant
+            .get()
+            .map(|tenant| pool.tenants.share(tenant.charged.of(self.purpose)));
+        share.is_some_and(|share| share.exceeds_part_of(pool.charged.of(self.purpose)))
+    }
+
     /// Whether the client may keep this memory. If not, the caller refuses what needs it.
     pub fn fits(&self) -> bool {
         let Account { pool, charged, .. } = &*self.account;
         let Some(usage) = pool.check() else {
             return true;
         };
-        let fits = usage.admits(match self.purpose {
+        let demand = match self.purpose {
+            // Only the handshake shows whose connection it is, so it counts as its tenant's first.
+            Purpose::Connection if pool.tenants.count() > 0 => Demand::Connection { count: 1 },
             Purpose::Connection => Demand::Connection {
-                count: pool.connections(),
+                count: pool.charged.connections(),
             },
             Purpose::Stream => Demand::Stream {
                 held: charged.of(Purpose::Stream),
@@ -151,7 +225,16 @@ impl Charge {
             },
             // These are allocated before the node could refuse them.
             Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
-        });
+        };
+        let fits = match self.account.tenant.get() {
+            Some(tenant) if self.purpose.is_passing() => {
+                usage.admits_tenant(demand, pool.tenants.share(tenant.charged.passing()))
+            }
+            Some(tenant) => {
+                usage.admits_tenant(demand, pool.tenants.share(tenant.charged.lasting()))
+            }
+            None => usage.admits(demand),
+        };
         if !fits && usage.pressure() >= Pressure::Full {
             pool.was_full.store(true, Relaxed);
         }

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::pressure::{Pressure, Usage};
 use super::shares::EtcdShares;
+use super::tenants::Tenants;
 use crate::limits::{MEMORY_CONNECTION_BYTES, MEMORY_SOCKET_BYTES};
 
 /// What memory is charged for.
@@ -55,6 +56,10 @@ impl Charged {
         self.0[purpose as usize].load(Relaxed)
     }
 
+    pub fn connections(&self) -> u64 {
+        self.of(Purpose::Connection) / MEMORY_CONNECTION_BYTES
+    }
+
     pub fn lasting(&self) -> u64 {
         Purpose::LASTING
             .into_iter()
@@ -77,6 +82,7 @@ pub(super) struct Pool {
     /// The estimated memory of the key index and the leases.
     pub keys: AtomicU64,
     pub charged: Charged,
+    pub tenants: Tenants,
     /// By how much the last sample exceeded the keys and the charges.
     uncharged: AtomicI64,
     /// Whether a client was refused at [`Pressure::Full`] since the last pass of the reclaimer.
@@ -103,16 +109,12 @@ impl Pool {
         self.check();
     }
 
-    pub fn connections(&self) -> u64 {
-        self.charged.of(Purpose::Connection) / MEMORY_CONNECTION_BYTES
-    }
-
     /// The current usage; `None` without a limit.
     pub fn usage(&self) -> Option<Usage> {
         let shares = self.shares.as_ref()?;
         let keys = self.keys.load(Relaxed);
         let (lasting, passing) = (self.charged.lasting(), self.charged.passing());
-        let known = keys + lasting + passing + self.connections() * MEMORY_SOCKET_BYTES;
+        let known = keys + lasting + passing + self.charged.connections() * MEMORY_SOCKET_BYTES;
         Some(Usage {
             limit: shares.limit,
             reserve: shares.reserve_bytes,

@@ -51,6 +51,31 @@ pub(super) enum Demand {
     Request { bytes: u64, held: u64 },
 }
 
+/// What a tenant holds of something that a number of `tenants` use.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Share {
+    pub held: u64,
+    pub tenants: u64,
+}
+
+impl Share {
+    /// Whether it is more than an equal part of `total`. One part is for root, and for tenants that are
+    /// not connected yet.
+    pub const fn exceeds_part_of(self, total: u64) -> bool {
+        self.held > total / (self.tenants + 1)
+    }
+
+    /// Whether the tenant may bring the `total` that far. The last eighth of `max` is for those that hold little.
+    pub const fn may_take(self, total: u64, max: u64) -> bool {
+        total
+            <= if self.exceeds_part_of(total) {
+                max - max / 8
+            } else {
+                max
+            }
+    }
+}
+
 impl Usage {
     /// The total at which `level` begins.
     pub const fn threshold(&self, level: Pressure) -> u64 {
@@ -124,6 +149,45 @@ impl Usage {
                     )
             }
         }
+    }
+
+    /// Like [`Self::admits`], for a connection whose tenant holds `share` of that kind of memory.
+    pub fn admits_tenant(&self, demand: Demand, share: Share) -> bool {
+        match demand {
+            _ if self.pressure() < Pressure::Short => true,
+            Demand::Connection { .. } | Demand::Stream { .. }
+                if share.exceeds_part_of(self.lasting) =>
+            {
+                !self.is_kept_from(share) && self.admits(demand)
+            }
+            Demand::Connection { .. } | Demand::Stream { .. } => self.admits_lasting(true),
+            // All tenants together take no more by this rule than small holders may at any level.
+            _ if !share.exceeds_part_of(2 * self.negligible()) && self.exempt_calls() > 0 => true,
+            _ if !share.exceeds_part_of(self.passing) => {
+                self.admits(demand) || self.admits_passing(self.passing, true)
+            }
+            Demand::Request { bytes, .. } => self.admits(Demand::Request {
+                bytes,
+                held: share.held,
+            }),
+            Demand::Call { count } => {
+                count <= self.exempt_calls() || self.admits_passing(self.passing, false)
+            }
+        }
+    }
+
+    /// Whether what is left of the lasting memory is kept from a tenant with `share`, for the others.
+    pub fn is_kept_from(&self, share: Share) -> bool {
+        share.exceeds_part_of(self.lasting) && self.is_nearly_taken()
+    }
+
+    /// Whether there is only a little room left for lasting memory.
+    pub fn is_nearly_taken(&self) -> bool {
+        self.total
+            >= self
+                .threshold(Pressure::Short)
+                .midpoint(self.threshold(Pressure::Full))
+            && self.lasting > self.lasting_guaranteed() / 8 * 7
     }
 
     /// The calls that a connection may have whatever others hold. Thousands of connections could exhaust

@@ -1,6 +1,6 @@
 //! The task that carries out the choice of [victims](super::victims). It sleeps without pressure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -53,7 +53,18 @@ impl Reclaimer {
     fn pass(&self, pool: &Pool) {
         let was_full = pool.was_full.swap(false, Relaxed);
         let accounts: Vec<_> = self.accounts.lock().values().cloned().collect();
-        let holders: Vec<_> = accounts.iter().map(|account| observe(account)).collect();
+        let mut holders: Vec<_> = accounts.iter().map(|account| observe(account)).collect();
+        let mut held = HashMap::<&str, u64>::new();
+        for (account, holder) in accounts.iter().zip(&mut holders) {
+            if let Some(tenant) = account.tenant.get() {
+                let held = held.entry(&tenant.name).or_default();
+                *held += holder.lasting;
+                holder.is_excess = pool
+                    .tenants
+                    .share(*held)
+                    .exceeds_part_of(pool.charged.lasting());
+            }
+        }
         // Under pressure, this also schedules the next pass.
         let Some(usage) = pool.check() else { return };
         for (account, reaction) in accounts
@@ -86,6 +97,7 @@ fn observe(account: &Account) -> Holder {
             .charged
             .of(Purpose::Table)
             .saturating_sub(entries_in_use),
+        is_excess: false,
         has_calls: calls > 0,
         has_watches: account.watch_streams.load(Relaxed) > 0,
         stalled_for: RECLAIM_INTERVAL * account.stalled_passes.fetch_add(1, Relaxed),

@@ -21,6 +21,8 @@ pub(super) struct Holder {
     pub passing: u64,
     /// The part of `lasting` that its past bursts have left in its table of streams.
     pub spare: u64,
+    /// Whether it and its tenant's older connections hold more than an equal share of the lasting memory.
+    pub is_excess: bool,
     pub has_calls: bool,
     pub has_watches: bool,
     /// For how long it has returned none of its passing memory.
@@ -49,6 +51,9 @@ pub(super) fn choose(usage: Usage, was_full: bool, holders: &[Holder]) -> Vec<Op
     plan.reclaim_spare_tables();
     if was_full || usage.pressure() >= Pressure::Full {
         plan.abort_stalled_calls(is_critical);
+    }
+    if was_full || is_critical {
+        plan.evict_excess_of_tenants();
     }
     plan.evict_lasting_holders();
     plan.reactions
@@ -131,6 +136,21 @@ impl Plan<'_> {
                 return;
             }
             self.take(index, Reaction::Abort);
+        }
+    }
+
+    /// Makes room for other tenants, after growing keys or caches have taken what was kept for them.
+    fn evict_excess_of_tenants(&mut self) {
+        if self.lasting_pressure() < Pressure::Full {
+            return;
+        }
+        for index in self.ranked(|holder| {
+            (holder.is_excess && holder.leaving_for.is_none()).then_some(holder.lasting)
+        }) {
+            if !self.left.is_nearly_taken() {
+                return;
+            }
+            self.take(index, Reaction::Reconnect(Limit::TenantShare));
         }
     }
 

@@ -77,7 +77,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         );
         connections.signals.departures = options.departures.clone();
         connections.signals.bypasses = options.bypasses.clone();
-        let diagnosis = DiagnosisService::new(node.clone(), connections.top.clone());
+        connections.view = Some(node.view().clone());
+        let diagnosis = DiagnosisService::new(node.clone(), hub.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),
             diagnosis: DiagnosisHandler::new(diagnosis),

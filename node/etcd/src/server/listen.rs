@@ -33,7 +33,7 @@ use super::fallback::{FallbackRoute, SharedFallback, requested_host};
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, not_primary};
+use super::{Endpoint, EndpointTls, Handler, Peer, not_primary};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
@@ -44,12 +44,13 @@ use crate::limits::{
 };
 use crate::listing::ListingBody;
 use crate::memory::{Memory, Pressure};
+use crate::state::ReadView;
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
 
 /// Manages the client port's connections. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct ClientServer {
     close_signals: CloseSignals,
     slots: ConnectionSlots,
@@ -59,6 +60,8 @@ pub struct ClientServer {
     streams_max: Option<u32>,
     pub(super) signals: PortSignals,
     pub(super) top: Top,
+    /// The state with the users that certificates name.
+    pub(super) view: Option<ReadView>,
 }
 
 impl ClientServer {
@@ -71,6 +74,7 @@ impl ClientServer {
             // The pool decides how many fit.
             memory_limit: None,
         });
+        memory.set_connections_max(slots.capacity() as u64);
         let calls_max = memory.calls_per_connection_max();
         Self {
             close_signals,
@@ -80,6 +84,7 @@ impl ClientServer {
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             signals: PortSignals::default(),
             top: Top::default(),
+            view: None,
         }
     }
 
@@ -215,9 +220,25 @@ impl<S: Handler> Connection<S> {
             handshake = Box::pin(tls.handshake(stream, &self.server.handshakes, &self.server.memory)) => handshake,
         };
         match handshake {
-            Ok(established) => self.serve_http(established, generation).await,
+            Ok(established) if self.admit_user(established.peer.as_ref()) => {
+                self.serve_http(established, generation).await
+            }
+            // gRPC clients back off, because the connection closes before the server's first frame.
+            Ok(_) => Limit::TenantShare.record(self.address),
             Err(error) => log_failed_handshake(self.address, &error),
         }
+    }
+
+    /// Returns whether the user that the certificate of `peer` names may have this connection. A name that
+    /// is no user's may be shared by clients that log in with passwords.
+    fn admit_user(&self, peer: Option<&Peer>) -> bool {
+        if let Some(name) = peer.and_then(Peer::common_name)
+            && let Some(auth) = self.server.view.as_ref().map(|view| view.auth().get())
+            && auth.users.contains_key(name)
+        {
+            self.shared.identify(&auth, name);
+        }
+        !self.shared.account.abort.is_raised()
     }
 
     async fn serve_http(self, established: Established, generation: Generation) {

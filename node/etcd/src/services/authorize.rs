@@ -62,15 +62,18 @@ impl<R: Replication<Outcome>> Node<R> {
         Ok(message)
     }
 
-    /// Returns the request's message if auth is off or the request has any identity. As in etcd, that
+    /// Returns the request's user and message if auth is off or it has any identity. As in etcd, that
     /// need not be a user, so that health checks work with any trusted certificate.
-    pub(super) async fn require_user<T>(&self, request: Request<T>) -> Result<T, EtcdError> {
+    pub(super) async fn require_user<T>(
+        &self,
+        request: Request<T>,
+    ) -> Result<(Option<Caller>, T), EtcdError> {
         let (who, message) = Credentials::split(request);
         #[expect(
             clippy::redundant_closure_for_method_calls,
             reason = "the method's path fixes a lifetime"
         )]
-        self.authorize(&who, |access| access.identified()).await?;
-        Ok(message)
+        let caller = self.authorize(&who, |access| access.identified()).await?;
+        Ok((caller, message))
     }
 }

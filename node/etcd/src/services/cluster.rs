@@ -69,7 +69,8 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        if self.node.require_user(request).await?.linearizable {
+        let (_, request) = self.node.require_user(request).await?;
+        if request.linearizable {
             self.node.check_primary()?;
             self.node.barrier().await?;
         }

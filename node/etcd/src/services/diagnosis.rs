@@ -14,8 +14,8 @@ use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
 use serde::Serialize;
 use standby_diagnosis::endpoint::{Message, Progress, Query, TOP, USAGE};
-use standby_diagnosis::limits::PROGRESS_INTERVAL;
-use standby_diagnosis::top::Top;
+use standby_diagnosis::limits::{PROGRESS_INTERVAL, ROWS_MAX};
+use standby_diagnosis::top::{Holding, Report, Top};
 use standby_diagnosis::usage::Usage;
 use standby_interface::Replication;
 use standby_interface::budget::Client;
@@ -35,6 +35,7 @@ use crate::error::{AuthError, EtcdError};
 use crate::http::not_found;
 use crate::limits::{TURN_WAIT_MS, USAGE_ATTEMPTS, USAGE_PAUSE_FACTOR, USAGE_STEP_US};
 use crate::state::{Outcome, UsageScan};
+use crate::watch::WatchHub;
 
 /// Why a request is not served.
 struct Refusal {
@@ -52,6 +53,7 @@ impl Refusal {
 /// Serves the endpoints. Cheap to clone.
 pub(crate) struct DiagnosisService<R> {
     node: Node<R>,
+    hub: WatchHub,
     top: Top,
     /// Has one permit, so that usage scans do not overlap.
     scanning: Arc<Semaphore>,
@@ -61,6 +63,7 @@ impl<R> Clone for DiagnosisService<R> {
     fn clone(&self) -> Self {
         Self {
             node: self.node.clone(),
+            hub: self.hub.clone(),
             top: self.top.clone(),
             scanning: Arc::clone(&self.scanning),
         }
@@ -73,9 +76,10 @@ pub(crate) fn serves(path: &str) -> bool {
 }
 
 impl<R: Replication<Outcome>> DiagnosisService<R> {
-    pub(crate) fn new(node: Node<R>, top: Top) -> Self {
+    pub(crate) fn new(node: Node<R>, hub: WatchHub, top: Top) -> Self {
         Self {
             node,
+            hub,
             top,
             scanning: Arc::new(Semaphore::new(1)),
         }
@@ -119,7 +123,7 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
     }
 
     fn start_top(self, query: Query, caller: Option<Caller>) -> Result<Body, Refusal> {
-        let run = self.top.start(query.grouping);
+        let run = self.top.start(query.grouping.clone());
         let run =
             run.map_err(|error| Refusal::new(StatusCode::TOO_MANY_REQUESTS, error.to_string()))?;
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -131,7 +135,11 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         };
         Ok(report(progress, async move {
             sleep(query.duration).await;
-            self.recheck(caller).map(|()| run.finish())
+            self.recheck(caller).map(|()| Report {
+                tenants: Holding::largest(&self.node.view().memory().holdings(), ROWS_MAX),
+                watchers: self.hub.watchers_of(&query.grouping.prefix) as u64,
+                ..run.finish()
+            })
         }))
     }
 
@@ -218,6 +226,12 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
                 return Ok(Usage {
                     database_bytes: view.counted_bytes(),
                     quota_bytes: self.node.quota_bytes(),
+                    tenants: self
+                        .node
+                        .tenant_usages()
+                        .into_iter()
+                        .take(query.rows)
+                        .collect(),
                     ..run_blocking(|| scan.finish())
                 });
             }

@@ -183,9 +183,14 @@ impl Guard {
         };
         let caller = self.identify(&store, who)?;
         if let Some(caller) = &caller
-            && let Some(trace) = Call::trace_of(&who.extensions)
+            && let Some(call) = who.extensions.get::<Call>()
+            && let Some(trace) = call.trace()
         {
             trace.note_user(&caller.user);
+            // Another node forwards the requests of all users on one connection.
+            if !who.extensions.get::<Peer>().is_some_and(Peer::is_node) {
+                call.connection().identify(&store, &caller.user);
+            }
         }
         rule(Access {
             store: &store,

@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::guard::{Credentials, root_role};
 use super::node::{Node, outcome_mismatch};
-use super::{ignore_value, validate};
+use super::{ignore_value, tenant_quota, validate};
 use crate::auth::{Access, Permission};
 use crate::call::{Call, Effort};
 use crate::command;
@@ -182,9 +182,12 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.barrier().await?;
         }
         ignore_value::pad_put(self.node.view(), &mut request)?;
-        let _memory = self
+        let creates_key = || !self.node.view().has_key(&request.key);
+        let cost_bytes = validate::put_cost(&request);
+        let _admitted = self
             .node
-            .admit(who.extensions(), validate::put_cost(&request))?;
+            .admit(who.extensions(), caller.as_ref(), cost_bytes, creates_key)
+            .await?;
         let mut call = None;
         if request.prev_kv {
             let range = replaced_range(&request);
@@ -243,10 +246,13 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.barrier().await?;
             pad()?;
         }
-        let _memory = self
-            .node
-            .admit(who.extensions(), validate::txn_cost(&request))?;
         let view = self.node.view();
+        let creates_key = || tenant_quota::creates_key(view, &request);
+        let cost_bytes = validate::txn_cost(&request);
+        let _admitted = self
+            .node
+            .admit(who.extensions(), caller.as_ref(), cost_bytes, creates_key)
+            .await?;
         if is_read_only(&request) {
             self.await_readable(is_serializable(&request)).await?;
             let header = |revision| self.node.header(revision);

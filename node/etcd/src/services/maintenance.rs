@@ -93,7 +93,7 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        self.node.require_user(request).await?;
+        let (caller, _) = self.node.require_user(request).await?;
         let role = self.node.role();
         let status = self.node.replication().status();
         let view = self.node.view();
@@ -110,23 +110,29 @@ impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
         errors.extend(self.node.alarms().iter().map(alarm_text));
         // As in etcd, sizes are never zero: tools divide by them, and JSON would omit them.
         let size = |bytes: u64| i64::try_from(bytes.max(1)).unwrap_or(i64::MAX);
-        let quota = self
-            .node
-            .quota_bytes()
-            .map_or(0, |b| i64::try_from(b).unwrap_or(i64::MAX));
+        // A tenant's API server exports these figures, so it gets its own.
+        let (disk_bytes, retained_bytes, quota) =
+            match caller.and_then(|caller| self.node.tenant_figures(&caller.user)) {
+                Some((used, quota)) => (used, used, Some(quota)),
+                None => (
+                    view.disk_bytes(),
+                    view.retained_bytes(),
+                    self.node.quota_bytes(),
+                ),
+            };
         Ok(Response::new(StatusResponse {
             header: Some(header),
             version: ETCD_VERSION.to_owned(),
-            db_size: size(view.disk_bytes()),
+            db_size: size(disk_bytes),
             leader,
             raft_index: status.last.index.0,
             raft_term: role.epoch.0,
             raft_applied_index: view.applied().index.0,
             errors,
-            db_size_in_use: size(view.retained_bytes()),
+            db_size_in_use: size(retained_bytes),
             is_learner: !role.role.is_primary() && !self.node.forwards(),
             storage_version: ETCD_CLUSTER_VERSION.to_owned(),
-            db_size_quota: quota,
+            db_size_quota: quota.map_or(0, size),
             downgrade_info: Some(DowngradeInfo::default()),
         }))
     }

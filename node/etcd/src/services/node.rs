@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use standby_core::{ClusterId, Epoch, Micros};
 use standby_interface::{Limit, Replication, ReplicationError, Role, RoleInfo};
-use tokio::sync::watch;
+use tokio::sync::{SemaphorePermit, watch};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -75,6 +75,8 @@ pub struct RequestLimits {
     pub bytes: usize,
     /// The maximum number of operations in a transaction.
     pub txn_ops: usize,
+    /// What each user without the root role may store.
+    pub tenant_quota_bytes: Option<u64>,
 }
 
 impl Default for RequestLimits {
@@ -82,6 +84,7 @@ impl Default for RequestLimits {
         Self {
             bytes: MAX_REQUEST_BYTES,
             txn_ops: MAX_TXN_OPS,
+            tenant_quota_bytes: None,
         }
     }
 }
@@ -367,23 +370,32 @@ impl<R: Replication<Outcome>> Node<R> {
         quota.is_some_and(|quota| self.view().counted_bytes() + cost_bytes >= quota)
     }
 
-    /// Checks the quota, and reserves memory for a write. Hold the result until it is applied.
-    pub(super) fn admit(
-        &self,
-        extensions: &http::Extensions,
+    /// Reserves memory for a write, waits for its tenant's earlier writes, and checks the quotas. Hold the
+    /// result until the write is applied.
+    pub(super) async fn admit<'a>(
+        &'a self,
+        extensions: &'a http::Extensions,
+        caller: Option<&Caller>,
         cost_bytes: u64,
-    ) -> Result<Option<Charge>, EtcdError> {
-        let checked = self.check_quota(cost_bytes);
-        self.space_probe().record(cost_bytes, checked.is_err());
-        checked?;
-        let mut memory = Call::account_of(extensions, self.view().memory()).request();
+        creates_key: impl Fn() -> bool,
+    ) -> Result<(Option<Charge>, Option<SemaphorePermit<'a>>), EtcdError> {
+        let account = Call::account_of(extensions, self.view().memory());
+        let mut memory = account.request();
         if memory
             .as_mut()
             .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))
         {
             return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
         }
-        Ok(memory)
+        let permit = account.write_permit(cost_bytes).await?;
+        // This comes first, because a tenant's refusal must not raise the store's alarm.
+        if let Some(caller) = caller {
+            self.check_tenant_quota(&caller.user, cost_bytes, creates_key)
+                .await?;
+        }
+        let checked = self.check_quota(cost_bytes);
+        self.space_probe().record(cost_bytes, checked.is_err());
+        checked.map(|()| (memory, permit))
     }
 
     /// Whether a request of the maximum size would exceed the quota. Smaller ones may still fit.

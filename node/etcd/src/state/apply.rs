@@ -10,6 +10,7 @@ use standby_interface::MachineError;
 
 use super::core::Sweep;
 use super::index::{SweepBounds, Swept};
+use super::ledger::{self, Stored};
 use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
 use super::{EtcdState, Outcome, mirror, records, storage, txn, undecodable};
@@ -49,11 +50,12 @@ impl EtcdState {
                 .map(|_| Vec::with_capacity(entries.len())),
             sink: self.sink.clone(),
             memory: self.shared.memory.clone(),
+            ledger: self.shared.ledger.get().cloned(),
             base_revision: before.revision,
             ..Group::default()
         };
         group.batch.changes.reserve(entries.len() + META_CHANGES);
-        self.sweep(&mut group);
+        self.sweep(&mut group)?;
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut responses_bytes = 0;
         let mut decoded = VecDeque::new();
@@ -251,27 +253,47 @@ impl EtcdState {
 
     /// Performs a bounded part of a compaction's deletions. No new read can see the deleted
     /// versions, so nodes may do this at different times.
-    fn sweep(&self, group: &mut Group) {
+    fn sweep(&self, group: &mut Group) -> Result<(), MachineError> {
         if !self.shared.can_sweep() {
-            return;
+            return Ok(());
         }
         let mut dropped = Vec::new();
         {
             let mut core = self.shared.core.write();
             let Some(Sweep { revision, after }) = core.sweep.take() else {
-                return;
+                return Ok(());
             };
             core.complete_from = core.complete_from.max(revision);
             let bounds = SweepBounds {
                 keys: SWEEP_KEYS_PER_APPLY,
                 versions: SWEEP_VERSIONS_PER_APPLY,
             };
-            match core.index.sweep(revision, after, bounds, &mut dropped) {
+            let mut freed = Vec::new();
+            let on_key = |key: &[u8], versions, memory_bytes: u64| {
+                if group.ledger.is_some() {
+                    freed.push((key.to_vec(), versions, memory_bytes));
+                }
+            };
+            match core
+                .index
+                .sweep(revision, after, bounds, &mut dropped, on_key)
+            {
                 Swept::UpTo(after) => core.sweep = Some(Sweep { revision, after }),
                 Swept::All => {
                     let swept = records::encode_number(revision);
                     group.batch.put(records::META_SWEPT, swept);
                     group.swept = true;
+                }
+            }
+            if let Some(ledger) = &group.ledger {
+                for (key, versions, memory_bytes) in freed {
+                    let disk_bytes =
+                        ledger::disk_bytes(&core, &*self.shared.engine, &dropped[versions]);
+                    let change = Stored {
+                        disk_bytes: -disk_bytes.map_err(storage)?,
+                        memory_bytes: -memory_bytes.cast_signed(),
+                    };
+                    ledger.write().book(&key, change);
                 }
             }
             if let Some(sizes) = &mut core.sizes {
@@ -283,6 +305,7 @@ impl EtcdState {
         for rev in dropped {
             group.batch.remove(records::record_key(rev));
         }
+        Ok(())
     }
 }
 

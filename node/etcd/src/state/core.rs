@@ -1,8 +1,8 @@
 //! The in-memory state shared by readers and the apply thread, and helpers for fetching records.
 
 use std::ops::Bound;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -12,6 +12,7 @@ use standby_store::engine::{Engine, EngineSnapshot};
 use super::alarms::Alarms;
 use super::index::{Key, KeyIndex, Rev};
 use super::leases::Leases;
+use super::ledger::SharedLedger;
 use super::pins::Pins;
 use super::record_cache::RecordCache;
 use super::records;
@@ -100,6 +101,8 @@ pub(crate) struct Shared {
     pub is_mirroring: AtomicBool,
     /// Set under the write lock of `core`, together with the revision that it belongs to.
     pub auth: Published,
+    /// Set if tenants have a quota. Never wait for `core` while holding it.
+    pub ledger: OnceLock<SharedLedger>,
 }
 
 impl Shared {

@@ -14,7 +14,7 @@ mod versions;
 pub(super) mod work;
 
 use std::convert::Infallible;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -147,6 +147,21 @@ impl KeyIndex {
         })
     }
 
+    /// Calls `visit` for each of the range's keys, deleted or not, with its versions and their memory.
+    pub fn visit_retained<B>(
+        &self,
+        range: KeyRange<'_>,
+        mut visit: impl FnMut(&[u8], &[Rev], u64) -> ControlFlow<B>,
+    ) -> ControlFlow<B> {
+        let mut revs = Vec::new();
+        self.walk(range, &|_| false, &mut |key, versions| {
+            revs.clear();
+            versions.collect_revs(&mut revs);
+            let footprint = versions.footprint(key) + Footprint::versions(revs.len());
+            visit(key, &revs, footprint.total())
+        })
+    }
+
     fn walk<B>(
         &self,
         range: KeyRange<'_>,
@@ -251,13 +266,15 @@ impl KeyIndex {
     }
 
     /// Compacts the keys after `cursor` until it reaches one of the `bounds`. Adds the versions
-    /// that it removes to `dropped`.
+    /// that it removes to `dropped`. `on_key` gets each key that lost any, with their positions there
+    /// and the memory that was freed.
     pub fn sweep(
         &mut self,
         revision: i64,
         cursor: Option<Key>,
         bounds: SweepBounds,
         dropped: &mut Vec<Rev>,
+        mut on_key: impl FnMut(&[u8], Range<usize>, u64),
     ) -> Swept {
         let mut visited = 0;
         let swept = self.root.sweep(cursor.as_deref(), &mut |key, versions| {
@@ -266,7 +283,15 @@ impl KeyIndex {
             let done =
                 visited < bounds.keys && versions.compact(revision, bounds.versions, dropped);
             let freed = before + Footprint::versions(dropped.len() - dropped_before);
+            let memory_before = self.footprint.total();
             self.footprint = self.footprint + versions.footprint(key) - freed;
+            if dropped.len() > dropped_before {
+                on_key(
+                    key,
+                    dropped_before..dropped.len(),
+                    memory_before - self.footprint.total(),
+                );
+            }
             visited += 1;
             continue_if(done).map_break(|()| key.to_vec())
         });

@@ -96,6 +96,12 @@ impl Leases {
             + self.key_bytes
     }
 
+    /// The part of [`Self::memory_bytes`] that `key` takes.
+    pub fn memory_of_key(&self, key: &[u8]) -> u64 {
+        self.of_key(key)
+            .map_or(0, |_| MEMORY_LEASED_KEY_BYTES + key.len() as u64)
+    }
+
     fn record_change(&mut self, id: i64) {
         self.changes += 1;
         self.changed.push_back(id);

@@ -15,6 +15,7 @@ mod hash;
 mod image;
 mod index;
 mod leases;
+mod ledger;
 mod listing;
 mod mirror;
 mod open;
@@ -41,8 +42,8 @@ mod write;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -73,6 +74,7 @@ pub use etcd_file::{Import, ImportError, ImportSummary, write_snapshot};
 pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
+pub(crate) use ledger::Stored;
 pub(crate) use listing::{Cursor, Listing, Section, is_listable};
 pub(crate) use range::{has_revision_filters, is_key_order};
 pub(crate) use read_txn::ranges_of;
@@ -169,6 +171,7 @@ impl EtcdState {
             memory,
             history,
             auth: Published::default(),
+            ledger: OnceLock::new(),
         });
         shared.auth.set(&auth);
         shared.refresh_size();
@@ -265,6 +268,11 @@ impl EtcdState {
             let run = rest.iter().position(starts_history).unwrap_or(rest.len());
             let run = &rest[..run.max(1)];
             let (applied, group) = self.apply_group(run, responses)?;
+            if group.changes_auth {
+                self.update_tenants();
+                // That is all that the empty range of a new tenant needs.
+                self.continue_counting()?;
+            }
             self.publish(group);
             let is_full = applied.len() < run.len();
             outcomes.extend(applied);
@@ -314,6 +322,7 @@ impl EtcdState {
         self.applied = core.applied;
         self.head = head;
         self.auth = open::auth(&*self.shared.engine)?;
+        self.rebuild_ledger(&core)?;
         let memory = &self.shared.memory;
         memory.set_state(core.footprint(), head.is_fully_compacted());
         {
@@ -366,10 +375,11 @@ impl StateMachine for EtcdState {
     }
 
     fn clean_up(&mut self) -> Result<bool, MachineError> {
+        let has_counted = self.continue_counting()?;
         if !self.shared.can_sweep() {
             // The engine may have reclaimed space by itself.
             self.shared.refresh_size();
-            return Ok(false);
+            return Ok(has_counted);
         }
         let (_, group) = self.apply_group(&[], Responses::Unwanted)?;
         self.publish(group);

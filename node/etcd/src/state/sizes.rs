@@ -44,6 +44,17 @@ impl Sizes {
         }
     }
 
+    /// The size of the record of `rev`, or 0 if there is none.
+    pub fn of(&self, rev: Rev) -> u64 {
+        let mut records = Vec::with_capacity(SIZES_PER_CHUNK);
+        if self.newest.first().is_some_and(|first| first.rev <= rev) {
+            records.extend(&self.newest);
+        } else if let Some((&first, chunk)) = self.chunks.range(..=rev).next_back() {
+            decode(first, chunk, &mut records);
+        }
+        take(&mut records, rev)
+    }
+
     pub fn remove(&mut self, rev: Rev) {
         if self.newest.first().is_some_and(|first| first.rev <= rev) {
             self.bytes -= take(&mut self.newest, rev);

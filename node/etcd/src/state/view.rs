@@ -21,6 +21,7 @@ use super::core::{Core, Shared, decode, fetch_from};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges, LeaseInfo};
+use super::ledger::Ledger;
 use super::read_ahead::ReadAhead;
 use super::{range, records};
 use crate::auth::Published;
@@ -278,6 +279,16 @@ impl ReadView {
         };
         let fetch = |rev| fetch_from(&*image, rev);
         plan.finish_pinned(request, &fetch, memory)
+    }
+
+    /// What each tenant stores, if that is counted.
+    pub(crate) fn ledger(&self) -> Option<RwLockReadGuard<'_, Ledger>> {
+        Some(self.shared.ledger.get()?.read())
+    }
+
+    pub(crate) fn has_key(&self, key: &[u8]) -> bool {
+        let core = self.shared.core.read();
+        core.index.get(key, core.readable).is_some()
     }
 
     pub(super) fn readable(&self) -> Result<RwLockReadGuard<'_, Core>, EtcdError> {

@@ -9,6 +9,7 @@ use standby_store::engine::{Batch, Engine};
 use super::core::{Core, decode, fetch, missing};
 use super::counters::{DELETES, PUTS};
 use super::index::{KeyRange, Located, Rev};
+use super::ledger::{SharedLedger, Stored, record_cost};
 use super::{EventSink, range, records};
 use crate::error::EtcdError;
 use crate::limits::{
@@ -40,6 +41,7 @@ pub(crate) struct Group {
     pub events_bytes: u64,
     /// The limits on events and responses.
     pub memory: Memory,
+    pub ledger: Option<SharedLedger>,
     /// Decides which events are collected.
     pub sink: Option<Arc<dyn EventSink>>,
     /// Whether some of the group's records are in the engine before its batch.
@@ -172,6 +174,7 @@ impl<'a> WriteTxn<'a> {
     pub fn put(&mut self, key: &Bytes, value: Bytes, lease: i64) -> Result<(), EtcdError> {
         PUTS.inc();
         let rev = self.next_rev();
+        let memory_before = self.core.footprint().total();
         let (previous, located) = self.core.index.put(key, rev);
         let interest = self.interest(key);
         let prev_kv = match (interest, previous) {
@@ -188,6 +191,7 @@ impl<'a> WriteTxn<'a> {
         };
         self.store(rev, &kv, interest, prev_kv)?;
         self.core.leases.bind(key, lease);
+        self.book(&kv, memory_before);
         Ok(())
     }
 
@@ -214,6 +218,7 @@ impl<'a> WriteTxn<'a> {
             Interest::Events | Interest::Skip => None,
         };
         let rev = self.next_rev();
+        let memory_before = self.core.footprint().total();
         self.core.index.delete(key, rev);
         let kv = KeyValue {
             key: key.clone(),
@@ -221,7 +226,20 @@ impl<'a> WriteTxn<'a> {
         };
         self.store(rev, &kv, interest, prev_kv)?;
         self.core.leases.detach(key);
+        self.book(&kv, memory_before);
         Ok(())
+    }
+
+    /// Books a new version to the tenants of its key.
+    fn book(&self, kv: &KeyValue, memory_before: u64) {
+        if let Some(ledger) = &self.group.ledger {
+            let change = Stored {
+                disk_bytes: record_cost(kv.encoded_len()),
+                memory_bytes: self.core.footprint().total().cast_signed()
+                    - memory_before.cast_signed(),
+            };
+            ledger.write().book(&kv.key, change);
+        }
     }
 
     fn store(

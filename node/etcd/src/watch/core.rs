@@ -101,6 +101,19 @@ impl WatchCore {
         }
     }
 
+    /// The number of watchers that can receive a key with `prefix`.
+    #[must_use]
+    pub fn watchers_of(&self, prefix: &[u8]) -> usize {
+        let ranges = self
+            .streams
+            .values()
+            .flat_map(Stream::live)
+            .map(|watcher| &watcher.range);
+        ranges
+            .filter(|range| range.contains(prefix) || range.ends().0.starts_with(prefix))
+            .count()
+    }
+
     /// Opens a stream without watchers. `copies_events` is set for a stream that converts its
     /// events, as to JSON, and so needs memory for copies of them. `charge` pays for its watchers.
     pub(crate) fn open(&mut self, copies_events: bool, charge: Option<Charge>) -> StreamId {
@@ -144,7 +157,10 @@ impl WatchCore {
             return;
         };
         // Compacted watchers still count against their own stream until they are canceled.
-        let is_at_maximum = self.watchers.max(stream.watchers.len()) >= WATCHERS_MAX;
+        let watchers = self.watchers.max(stream.watchers.len());
+        let is_at_maximum = watchers >= WATCHERS_MAX
+            || (watchers >= WATCHERS_MAX / 8 * 7
+                && stream.charge.as_ref().is_some_and(Charge::is_above_share));
         let checked = if request.start_revision < 0 {
             Err(reason::COMPACTED)
         } else {

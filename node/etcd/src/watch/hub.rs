@@ -117,6 +117,12 @@ impl WatchHub {
         self.shared.lock().core.counts()
     }
 
+    /// See [`WatchCore::watchers_of`].
+    #[must_use]
+    pub fn watchers_of(&self, prefix: &[u8]) -> usize {
+        self.shared.lock().core.watchers_of(prefix)
+    }
+
     /// Opens a stream; it is closed when the handle is dropped.
     #[must_use]
     pub fn open(&self) -> WatchStream {

@@ -164,3 +164,28 @@ fn a_client_falls_behind_by_reading_slowly_and_earns_no_credit_by_reading_fast()
         assert!(pace.allows(Eviction::Release, now + RELEASE_AFTER));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_connections_of_a_group_get_about_as_much_as_one_outside_it() {
+    let budget = budget();
+    let read = async |client: Client, turns| {
+        for _ in 0..turns {
+            let _turn = client.turn_of_read(1, true).await;
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let group = Group::default();
+    for _ in 0..60 {
+        let client = budget.client();
+        client.join(&group);
+        tokio::spawn(read(client, 1_000));
+    }
+    sleep(Duration::from_millis(500)).await;
+    let began = Instant::now();
+    read(budget.client(), 100).await;
+    assert!(
+        began.elapsed() < Duration::from_millis(400),
+        "{:?}",
+        began.elapsed()
+    );
+}

@@ -1,10 +1,12 @@
 //! Orders large reads by fair queuing: each connection's next turn is due after the time that its
 //! last one took. A connection that reads little therefore goes before those that read much, however
 //! many requests they have queued.
+//!
+//! The connections of a [`Group`] together get as much as one connection outside it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
@@ -37,6 +39,8 @@ pub(super) struct Queue {
 struct Waiter {
     client: Client,
     bytes: u64,
+    /// Whether the turn continues a long read, however short it is itself.
+    is_long: bool,
     sender: oneshot::Sender<Grant>,
 }
 
@@ -57,7 +61,11 @@ impl Queue {
     fn push(&mut self, waiter: Waiter) -> Place {
         let usage = &waiter.client.usage;
         let start = self.now.max(usage.due.load(SeqCst));
-        let due = start + usage.last_turn_us.load(SeqCst) + 1;
+        let rivals = usage
+            .group
+            .get()
+            .map_or(1, |group| group.waiting.load(SeqCst).max(1));
+        let due = start + usage.last_turn_us.load(SeqCst) * rivals + 1;
         usage.due.store(due, SeqCst);
         self.arrivals += 1;
         let place = Place {
@@ -81,7 +89,8 @@ impl Queue {
         let fitting = waiting.find(|(_, waiter)| waiter.bytes <= bytes_max);
         let (place, waiter) = fitting.or_else(|| self.waiting.first_key_value())?;
         // Short reads get one extra turn, or they would have to wait for the end of a long one.
-        let is_light = waiter.client.usage.last_turn_us.load(SeqCst) < LIGHT_TURN_US;
+        let is_light =
+            !waiter.is_long && waiter.client.usage.last_turn_us.load(SeqCst) < LIGHT_TURN_US;
         let running_max = if is_light {
             self.running_max + 1
         } else {
@@ -104,6 +113,16 @@ struct Usage {
     due: AtomicU64,
     /// How long the connection's last turn took.
     last_turn_us: AtomicU64,
+    group: OnceLock<Group>,
+    /// The number of its waiting requests that the group knows of.
+    waiting: AtomicU64,
+}
+
+/// The connections of one tenant. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    /// The number of them that wait for a turn. It changes only under the queue's lock.
+    waiting: Arc<AtomicU64>,
 }
 
 /// The right to use a CPU for a large read, until this is dropped. Never hold it while waiting for
@@ -122,6 +141,8 @@ impl Budget {
             budget: self.clone(),
             due: AtomicU64::new(0),
             last_turn_us: AtomicU64::new(0),
+            group: OnceLock::new(),
+            waiting: AtomicU64::new(0),
         });
         Client { usage }
     }
@@ -189,21 +210,45 @@ impl Client {
         &self.usage.budget
     }
 
+    /// Makes the connection a member of `group`, unless it has one.
+    pub fn join(&self, group: &Group) {
+        self.usage.group.get_or_init(|| group.clone());
+    }
+
     /// Waits for a turn, and for `bytes` of memory. A caller that holds other memory meanwhile must
     /// be a [`super::Holder`] of it.
+    pub async fn turn(&self, bytes: u64) -> (Turn, Reservation) {
+        self.turn_of_read(bytes, false).await
+    }
+
+    /// Like [`Self::turn`]. If the whole read `is_long`, it leaves the extra turn to short ones.
     ///
     /// # Panics
     /// Never, because a request leaves the queue without an answer only when this future is dropped.
-    pub async fn turn(&self, bytes: u64) -> (Turn, Reservation) {
+    pub async fn turn_of_read(&self, bytes: u64, is_long: bool) -> (Turn, Reservation) {
         let budget = self.budget();
         let (sender, receiver) = oneshot::channel();
         let waiter = Waiter {
             client: self.clone(),
             bytes,
+            is_long,
             sender,
         };
-        let place = budget.shared.turns.lock().push(waiter);
-        let _queued = Queued { budget, place };
+        let group = self.usage.group.get();
+        let place = {
+            let mut queue = budget.shared.turns.lock();
+            if let Some(group) = group
+                && self.usage.waiting.fetch_add(1, SeqCst) == 0
+            {
+                group.waiting.fetch_add(1, SeqCst);
+            }
+            queue.push(waiter)
+        };
+        let _queued = Queued {
+            usage: &self.usage,
+            group,
+            place,
+        };
         budget.grant_turns();
         receiver.await.expect("a queued request is answered")
     }
@@ -211,15 +256,24 @@ impl Client {
 
 /// Takes a canceled request out of the queue.
 struct Queued<'a> {
-    budget: &'a Budget,
+    usage: &'a Usage,
+    group: Option<&'a Group>,
     place: Place,
 }
 
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
-        let removed = self.budget.shared.turns.lock().waiting.remove(&self.place);
+        let budget = &self.usage.budget;
+        let mut queue = budget.shared.turns.lock();
+        if let Some(group) = self.group
+            && self.usage.waiting.fetch_sub(1, SeqCst) == 1
+        {
+            group.waiting.fetch_sub(1, SeqCst);
+        }
+        let removed = queue.waiting.remove(&self.place);
+        drop(queue);
         if removed.is_some() {
-            self.budget.grant_turns();
+            budget.grant_turns();
         }
     }
 }

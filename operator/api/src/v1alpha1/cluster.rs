@@ -21,8 +21,9 @@
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
+use schemars::{JsonSchema as _, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::scrub::Scrub;
 use super::status::StandbyClusterStatus;
@@ -253,7 +254,11 @@ pub struct StandbyClusterSpec {
     pub pod_template: Option<Value>,
     /// Settings of the etcd interface.
     #[serde(default)]
+    #[schemars(schema_with = "etcd_schema")]
     pub etcd: EtcdOptions,
+    /// `etcd.tenantQuota`: what each user without the root role may store.
+    #[serde(skip)]
+    pub etcd_tenant_quota: Option<String>,
     /// Settings of the ZEO interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zeo: Option<ZeoOptions>,
@@ -303,6 +308,7 @@ impl StandbyClusterSpec {
             pod_metadata: PodMetadata::default(),
             pod_template: None,
             etcd: EtcdOptions::default(),
+            etcd_tenant_quota: None,
             zeo: None,
         }
     }
@@ -418,9 +424,33 @@ fn replace_after_ms_default() -> i64 {
     60_000
 }
 
-// The released `Maintenance` struct is exhaustive and cannot gain a field, so in Rust the wave is a
-// field of `StandbyClusterSpec`. This schema and the two impls below move it to
-// `spec.maintenance.wave` in the CRD and in JSON.
+// The released structs `Maintenance` and `EtcdOptions` are exhaustive and cannot gain fields, so in Rust
+// their newer fields belong to `StandbyClusterSpec`. These schemas and the two impls below move them to
+// their places in the CRD and in JSON.
+
+fn etcd_schema(generator: &mut SchemaGenerator) -> Schema {
+    let mut schema = EtcdOptions::json_schema(generator);
+    let object = schema.ensure_object();
+    object["properties"]["tenantQuota"] = json!({
+        "description": "What each user without the root role may store, with its history, such as 400Mi. From 1Mi \
+                        to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.",
+        "type": "string",
+        "minLength": 1,
+        "maxLength": 32,
+        "x-kubernetes-validations": [{
+            "rule": "isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0",
+            "messageExpression": "'tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was \"' + self + '\"'",
+        }],
+    });
+    if let Value::Array(rules) = &mut object["x-kubernetes-validations"] {
+        rules.push(json!({
+            "rule": "!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))",
+            "fieldPath": ".tenantQuota",
+            "message": "tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete",
+        }));
+    }
+    schema
+}
 
 /// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
 #[derive(Deserialize, Serialize, KubeSchema)]
@@ -438,12 +468,17 @@ struct MaintenanceSchema {
 
 impl Serialize for StandbyClusterSpec {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Some(wave) = self.maintenance_wave else {
+        if self.maintenance_wave.is_none() && self.etcd_tenant_quota.is_none() {
             return Self::serialize(self, serializer);
-        };
+        }
         let value = Self::serialize(self, serde_json::value::Serializer);
         let mut value = value.map_err(ser::Error::custom)?;
-        value["maintenance"]["wave"] = wave.into();
+        if let Some(wave) = self.maintenance_wave {
+            value["maintenance"]["wave"] = wave.into();
+        }
+        if let Some(quota) = &self.etcd_tenant_quota {
+            value["etcd"]["tenantQuota"] = quota.as_str().into();
+        }
         value.serialize(serializer)
     }
 }
@@ -452,8 +487,10 @@ impl<'de> Deserialize<'de> for StandbyClusterSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Value::deserialize(deserializer)?;
         let wave = Option::deserialize(&value["maintenance"]["wave"]);
+        let tenant_quota = Option::deserialize(&value["etcd"]["tenantQuota"]);
         let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
         spec.maintenance_wave = wave.map_err(de::Error::custom)?;
+        spec.etcd_tenant_quota = tenant_quota.map_err(de::Error::custom)?;
         Ok(spec)
     }
 }

@@ -106,7 +106,7 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 16))]
     pub replica_groups: Vec<GroupStatus>,
-    /// The first 16 ready hosts that should run a relay, but have no ready one.
+    /// The first 16 ready hosts that should run a relay, but have no ready one or one that lacks CPU.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253)))]
     pub hosts_without_relay: Vec<String>,

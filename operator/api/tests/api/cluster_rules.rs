@@ -426,6 +426,10 @@ fn conflicting_or_malformed_options_are_rejected() {
             "a duration with a unit",
         ),
         (
+            json!({ "etcd": { "tenantQuota": "400Mi" } }),
+            "tenantQuota needs auth",
+        ),
+        (
             json!({ "etcd": { "maxRequestSize": "32Mi" } }),
             "from 1Ki to 16Mi",
         ),

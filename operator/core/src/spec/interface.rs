@@ -35,7 +35,7 @@ pub(super) fn validate(
         (
             "spec.etcd",
             Interface::Etcd,
-            spec.etcd != EtcdOptions::default(),
+            spec.etcd != EtcdOptions::default() || spec.etcd_tenant_quota.is_some(),
         ),
         ("spec.zeo", Interface::Zeo, spec.zeo.is_some()),
     ];

@@ -91,3 +91,26 @@ fn the_root_password_reaches_every_node_as_a_file() {
     // The hash in the metadata differs, so setting the field replaces the pods.
     assert_ne!(pod(&auth)["metadata"], pod(&json!({}))["metadata"]);
 }
+
+#[test]
+fn a_tenant_quota_becomes_a_flag_unless_it_cannot_work() {
+    let auth = json!({ "rootPasswordSecret": { "name": "admin" } });
+    let valid = json!({ "tenantQuota": "400Mi", "autoCompactionRetention": "5m", "auth": auth });
+    assert!(
+        pod(&valid)
+            .to_string()
+            .contains("--tenant-quota-bytes=419430400")
+    );
+    for (field, value, expected) in [
+        ("auth", Value::Null, "needs etcd.auth"),
+        ("autoCompactionRetention", json!("0s"), "above 0s"),
+        ("autoCompactionRetention", Value::Null, "above 0s"),
+        ("quota", json!("700Mi"), "half of the store's quota"),
+        ("tenantQuota", json!("1500Mi"), "half of the store's quota"),
+        ("tenantQuota", json!("400m"), "was \"400m\""),
+    ] {
+        let mut etcd = valid.clone();
+        etcd[field] = value;
+        assert_refused(&json!({ "etcd": etcd }), expected);
+    }
+}

@@ -55,6 +55,22 @@ impl<'a> Nodes<'a> {
         })
     }
 
+    /// The nodes of an etcd cluster, for a command that has its `login` already.
+    pub const fn with_login(
+        api: &'a ApiClient,
+        cluster: &'a StandbyCluster,
+        login: Option<Login>,
+        query: Query,
+    ) -> Self {
+        Self {
+            api,
+            cluster,
+            query,
+            login,
+            is_quiet: true,
+        }
+    }
+
     pub async fn usage(&self, node: &str) -> Result<Usage> {
         if let Some(target) = self.zeo_target(node).await? {
             let scan = async |client: &mut _| zeo::usage(client, &self.query, self.is_quiet).await;

@@ -112,8 +112,22 @@ impl Render for UsageDocument {
             .most_rewritten
             .iter()
             .map(|key| vec![key.name.clone(), key.versions.to_string(), bytes(key.bytes)]);
+        let tenants = usage.tenants.iter().map(|tenant| {
+            vec![
+                tenant.user.clone(),
+                bytes(tenant.disk_bytes),
+                bytes(tenant.memory_bytes),
+                bytes(tenant.used_bytes),
+                bytes(tenant.quota_bytes),
+                bar(tenant.used_bytes, tenant.used_bytes, tenant.quota_bytes),
+            ]
+        });
         sections([
             self.summary(&keys.to_lowercase()),
+            table_if_any(
+                &["TENANT", "STORED", "KEY MEMORY", "USAGE", "QUOTA", "FULL"],
+                tenants,
+            ),
             table_if_any(&[group, keys, "LIVE", "HISTORY", "SHARE"], groups),
             table_if_any(&["LARGEST", "LIVE"], largest),
             table_if_any(&["MOST REWRITTEN", "VERSIONS", "HISTORY"], rewritten),
@@ -197,12 +211,24 @@ impl Render for TopDocument {
             ]
         } else {
             let columns = [CALLS, IN, OUT, TIME, FAILED];
+            let tenants = report.tenants.iter().map(|tenant| {
+                vec![
+                    tenant.user.clone(),
+                    tenant.connections.to_string(),
+                    bytes(tenant.stream_bytes),
+                    bytes(tenant.bytes),
+                ]
+            });
             vec![
                 loads(
                     &report.clients,
                     &["CLIENT", "POD", "USER"],
                     client,
                     &columns,
+                ),
+                table_if_any(
+                    &["TENANT", "CONNECTIONS", "WATCHES AND STREAMS", "ALL MEMORY"],
+                    tenants,
                 ),
                 loads(&report.groups, &["PREFIX"], name, &columns),
                 loads(&report.methods, &["METHOD"], name, &columns),

@@ -57,9 +57,23 @@ fn answer(request: &Value, is_full: bool) -> (u16, Value) {
     )
 }
 
+/// Reports other clients of the keys.
+async fn serve_top(listener: TcpListener) -> std::io::Result<()> {
+    let mut stream = BufReader::new(listener.accept().await?.0);
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
+    let body = json!({"result": {"watchers": 61, "writes": 2}}).to_string() + "\n";
+    let response = format!(
+        "HTTP/1.1 200 -\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    stream.write_all(response.as_bytes()).await
+}
+
 /// Serves one connection, and returns the number of writes.
 async fn serve(listener: TcpListener, is_full: bool) -> std::io::Result<usize> {
     let mut stream = BufReader::new(listener.accept().await?.0);
+    tokio::spawn(serve_top(listener));
     let mut writes = 0;
     loop {
         let mut head = String::new();

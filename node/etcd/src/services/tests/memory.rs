@@ -85,7 +85,10 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
 #[test]
 fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     let node = limited().node;
-    let admit = |bytes| node.admit(&http::Extensions::new(), bytes);
+    let extensions = http::Extensions::new();
+    let admit = |bytes| {
+        futures::FutureExt::now_or_never(node.admit(&extensions, None, bytes, || true)).unwrap()
+    };
     node.view().memory().record_sample(64 << 20);
     let alone = admit(30 << 20).unwrap();
     assert_eq!(

@@ -188,6 +188,10 @@ impl Generations {
         (puts <= 1).then(|| (put, only.deleted.then(|| only.last())))
     }
 
+    pub(super) fn revs(&self) -> impl Iterator<Item = &Rev> {
+        self.0.iter().flat_map(|generation| &generation.revs)
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.len()
     }

@@ -119,6 +119,16 @@ impl Versions {
         }
     }
 
+    pub fn collect_revs(&self, revs: &mut Vec<Rev>) {
+        match self {
+            Self::Inline(one) => {
+                revs.extend(one.located().map(|put| put.modified));
+                revs.extend(one.deletion());
+            }
+            Self::Spilled(generations) => revs.extend(generations.revs()),
+        }
+    }
+
     /// Whether the newest change is a put.
     pub fn exists(&self) -> bool {
         match self {

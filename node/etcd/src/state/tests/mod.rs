@@ -6,6 +6,7 @@ mod crash;
 mod data_loss;
 mod history;
 mod interrupted;
+mod ledger;
 mod limits;
 mod memory;
 mod mirror;

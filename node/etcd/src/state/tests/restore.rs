@@ -74,7 +74,7 @@ fn compaction_frees_space() {
     assert!(m.engine.disk_bytes() < before);
 }
 
-fn chunks(m: &Machine) -> (Position, Vec<Bytes>) {
+pub(super) fn chunks(m: &Machine) -> (Position, Vec<Bytes>) {
     let mut source = m.state.snapshot().unwrap();
     let mut chunks = Vec::new();
     while let Some(chunk) = source.next_chunk().unwrap() {

@@ -45,6 +45,8 @@ pub(super) fn validate(
     });
     let txn_ops = etcd.max_txn_ops;
     let txn_ops = txn_ops.and_then(|given| within("spec.etcd.maxTxnOps", given, &TXN_OPS, errors));
+    let store_bytes = quota.unwrap_or_else(|| default_quota(size_bytes));
+    let tenant_bytes = tenant_quota(spec, store_bytes, retention_ms, errors);
     for (key, flag, value) in [
         (
             "autoCompaction",
@@ -54,6 +56,7 @@ pub(super) fn validate(
         ("revisions", "auto-compaction-retention", revisions),
         ("requestBytes", "max-request-bytes", request_bytes),
         ("txnOps", "max-txn-ops", txn_ops),
+        ("tenantQuota", "tenant-quota-bytes", tenant_bytes),
     ] {
         if let Some(value) = value {
             options.optional_flags.push(format!("--{flag}={value}"));
@@ -86,6 +89,36 @@ fn quota(spec: &StandbyClusterSpec, size_bytes: u64, errors: &mut Vec<Invalid>) 
     let bytes = size(given).filter(|bytes| QUOTA_BYTES.contains(bytes) && fits(bytes));
     let expected = "a quantity from 16Mi to 1Ti that is less than storage.size";
     or_error(bytes, "spec.etcd.quota", expected, given, errors)
+}
+
+/// The quota that a node derives from a volume of `size_bytes`.
+fn default_quota(size_bytes: u64) -> u64 {
+    (size_bytes.saturating_sub(528 << 20) / 2).min(2 << 30)
+}
+
+/// A tenant may exceed its quota by half while it cleans up, and even that must not fill the store.
+fn tenant_quota(
+    spec: &StandbyClusterSpec,
+    store_bytes: u64,
+    retention_ms: Option<u64>,
+    errors: &mut Vec<Invalid>,
+) -> Option<u64> {
+    let given = spec.etcd_tenant_quota.as_ref()?;
+    let field = "spec.etcd.tenantQuota";
+    if spec.etcd.auth.is_none() || retention_ms.is_none_or(|ms| ms == 0) {
+        let problem = "needs etcd.auth, which tells tenants apart, and an etcd.autoCompactionRetention above 0s, \
+                       which frees what they delete";
+        errors.push(Invalid::field(field, problem));
+        return None;
+    }
+    let bytes = size(given).filter(|bytes| (1 << 20..=store_bytes / 2).contains(bytes));
+    or_error(
+        bytes,
+        field,
+        "a quantity from 1Mi to half of the store's quota",
+        given,
+        errors,
+    )
 }
 
 /// The history to keep, in milliseconds or in revisions.

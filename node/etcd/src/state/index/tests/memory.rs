@@ -44,7 +44,7 @@ fn footprint_covers_keys_of_any_length_also_after_most_are_removed() {
         for number in (0..KEYS).filter(|number| number % 5 >= 2) {
             index.delete(&key(number, len), rev(3, number));
         }
-        index.sweep(4, None, ALL, &mut Vec::new());
+        index.sweep(4, None, ALL, &mut Vec::new(), |_, _, _| {});
         assert_covered(&index, &format!("{len} bytes, compacted"));
     }
 }
@@ -65,7 +65,7 @@ fn footprint_covers_histories_of_any_length_also_while_they_are_compacted() {
             assert_covered(&index, &format!("{main} changes, period {period}"));
         }
         for main in 1..=REVISIONS {
-            index.sweep(main, None, ALL, &mut Vec::new());
+            index.sweep(main, None, ALL, &mut Vec::new(), |_, _, _| {});
             assert_covered(&index, &format!("compacted at {main}, period {period}"));
         }
     }

@@ -56,7 +56,7 @@ fn existing_keys_are_counted_through_deletions_and_sweeps() {
     assert_eq!(index.existing(), 2);
     index.delete(b"k", rev(11, 0));
     assert_eq!(index.existing(), 1);
-    index.sweep(12, None, ALL, &mut Vec::new());
+    index.sweep(12, None, ALL, &mut Vec::new(), |_, _, _| {});
     assert_eq!(index.existing(), 1);
 }
 
@@ -95,7 +95,7 @@ fn compaction_keeps_readable_versions() {
         let mut compacted = index();
         let mut dropped = Vec::new();
         assert_eq!(
-            compacted.sweep(revision, None, ALL, &mut dropped),
+            compacted.sweep(revision, None, ALL, &mut dropped, |_, _, _| {}),
             Swept::All
         );
         let dropped: Vec<i64> = dropped.into_iter().map(|rev| rev.main).collect();
@@ -116,11 +116,11 @@ fn tombstone_at_the_compacted_revision_survives_until_the_next_compaction() {
     index.put(b"k", rev(2, 0));
     index.delete(b"k", rev(3, 0));
     let mut dropped = Vec::new();
-    index.sweep(3, None, ALL, &mut dropped);
+    index.sweep(3, None, ALL, &mut dropped, |_, _, _| {});
     assert_eq!(dropped, [rev(2, 0)]);
     let first = index.first_change([every_key()].into_iter(), 3, 1);
     assert_eq!(first, Some(3), "a watch from 3 must see the deletion");
-    index.sweep(4, None, ALL, &mut dropped);
+    index.sweep(4, None, ALL, &mut dropped, |_, _, _| {});
     assert_eq!(dropped, [rev(2, 0), rev(3, 0)]);
     assert!(index.root.get(b"k").is_none());
 }
@@ -133,12 +133,12 @@ fn sweep_resumes_at_its_cursor() {
         index.put(key, rev(3, 0));
     }
     let mut dropped = Vec::new();
-    let swept = index.sweep(3, None, bounds(2, 10), &mut dropped);
+    let swept = index.sweep(3, None, bounds(2, 10), &mut dropped, |_, _, _| {});
     assert_eq!(swept, Swept::UpTo(Some(Key::from(&b"b"[..]))));
     assert_eq!(dropped.len(), 2);
     let Swept::UpTo(after) = swept else { return };
     assert_eq!(
-        index.sweep(3, after, bounds(2, 10), &mut dropped),
+        index.sweep(3, after, bounds(2, 10), &mut dropped, |_, _, _| {}),
         Swept::All
     );
     assert_eq!(dropped.len(), 3);
@@ -147,12 +147,12 @@ fn sweep_resumes_at_its_cursor() {
 #[test]
 fn key_with_many_versions_is_swept_in_parts() {
     let mut whole = Vec::new();
-    index().sweep(7, None, ALL, &mut whole);
+    index().sweep(7, None, ALL, &mut whole, |_, _, _| {});
     let mut index = index();
     let mut parts = Vec::new();
     for part in 1.. {
         let mut dropped = Vec::new();
-        let swept = index.sweep(7, None, bounds(10, 1), &mut dropped);
+        let swept = index.sweep(7, None, bounds(10, 1), &mut dropped, |_, _, _| {});
         assert!(dropped.len() <= 1);
         parts.extend(dropped);
         assert_eq!(at(&index, 7), None);
@@ -222,10 +222,10 @@ fn numbers_that_do_not_fit_inline_are_kept_exactly() {
         let mut index = loaded([(&b"k"[..], rev(far, 0), created, version)]);
         assert_eq!(at(&index, far), Some((far, created, version)));
         index.put(b"k", rev(far + 1, 0));
-        index.sweep(far + 1, None, ALL, &mut Vec::new());
+        index.sweep(far + 1, None, ALL, &mut Vec::new(), |_, _, _| {});
         assert_eq!(at(&index, far + 1), Some((far + 1, created, version + 1)));
         index.delete(b"k", rev(far + 2, 0));
-        index.sweep(far + 3, None, ALL, &mut Vec::new());
+        index.sweep(far + 3, None, ALL, &mut Vec::new(), |_, _, _| {});
         assert_eq!(index.footprint(), Footprint::default());
     }
 }

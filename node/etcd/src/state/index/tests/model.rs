@@ -120,6 +120,7 @@ impl Run {
                         cursor,
                         bounds(keys, revs),
                         &mut dropped,
+                        |_, _, _| {},
                     );
                     assert!(dropped.len() <= revs);
                     assert!(dropped.into_iter().all(|rev| self.dropped.insert(rev)));

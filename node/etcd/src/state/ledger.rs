@@ -1,0 +1,251 @@
+//! Counts what each tenant stores. A tenant is a user without the root role, and it stores every retained
+//! version in its writable ranges, whoever wrote it.
+//!
+//! Tenants' ranges may overlap. So the keys are cut into *regions* at every bound of a range. A change
+//! is booked to one region, and a tenant's usage is the sum of its regions.
+//!
+//! Nothing here is stored. A new region is counted from the index in steps, between the groups that are
+//! applied. Meanwhile only changes to the keys that the count has passed are booked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::RwLock;
+use standby_interface::MachineError;
+use standby_store::engine::{Engine, EngineError};
+
+use super::core::Core;
+use super::index::{KeyRange, Rev};
+use super::{EtcdState, records, storage};
+use crate::auth::AuthStore;
+use crate::limits::{LEDGER_VERSIONS_PER_STEP, QUOTA_RECORD_BYTES};
+
+/// What some keys take, or a change in that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub disk_bytes: i64,
+    pub memory_bytes: i64,
+}
+
+impl std::ops::AddAssign for Stored {
+    fn add_assign(&mut self, other: Self) {
+        self.disk_bytes += other.disk_bytes;
+        self.memory_bytes += other.memory_bytes;
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Region {
+    start: Bytes,
+    /// `None` means no upper bound.
+    end: Option<Bytes>,
+    stored: Stored,
+    /// The first key that is not counted yet, until all are.
+    uncounted_from: Option<Bytes>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// In key order. Keys that no tenant may write are in none.
+    regions: Vec<Region>,
+    /// Each tenant's positions in `regions`.
+    tenants: BTreeMap<String, Vec<Range<usize>>>,
+}
+
+/// Only the apply thread changes the ledger. Requests read it without waiting for the index.
+pub(super) type SharedLedger = Arc<RwLock<Ledger>>;
+
+impl Ledger {
+    /// A ledger for the tenants of `auth`. It keeps the counts of the regions that have not changed.
+    fn with_tenants_of(&self, auth: &AuthStore) -> Self {
+        let ranges = || auth.tenants().flat_map(|(_, user)| user.writable_ranges());
+        let bounds: BTreeSet<_> = ranges()
+            .flat_map(|(start, end)| [Some(start), end])
+            .flatten()
+            .collect();
+        let starts: BTreeSet<_> = ranges()
+            .flat_map(|(start, end)| {
+                let within = move |bound: &&Bytes| end.is_none_or(|end| *bound < end);
+                bounds
+                    .range::<&Bytes, _>(start..)
+                    .copied()
+                    .take_while(within)
+            })
+            .collect();
+        let regions: Vec<_> = starts
+            .into_iter()
+            .map(|start| self.region(start, bounds.range::<&Bytes, _>(start..).nth(1).copied()))
+            .collect();
+        let position = |bound: &Bytes| regions.partition_point(|region| region.start < *bound);
+        let positions = |(start, end): (&Bytes, Option<&Bytes>)| {
+            position(start)..end.map_or(regions.len(), position)
+        };
+        let tenants = auth
+            .tenants()
+            .map(|(name, user)| {
+                (
+                    name.to_owned(),
+                    user.writable_ranges().map(positions).collect(),
+                )
+            })
+            .collect();
+        Self { regions, tenants }
+    }
+
+    fn region(&self, start: &Bytes, end: Option<&Bytes>) -> Region {
+        let known = self.position_of(start).map(|at| &self.regions[at]);
+        let unchanged = known.filter(|region| region.start == start && region.end.as_ref() == end);
+        unchanged.cloned().unwrap_or_else(|| Region {
+            start: start.clone(),
+            end: end.cloned(),
+            stored: Stored::default(),
+            uncounted_from: Some(start.clone()),
+        })
+    }
+
+    fn position_of(&self, key: &[u8]) -> Option<usize> {
+        let at = self
+            .regions
+            .partition_point(|region| region.start[..] <= *key)
+            .checked_sub(1)?;
+        self.regions[at]
+            .end
+            .as_deref()
+            .is_none_or(|end| key < end)
+            .then_some(at)
+    }
+
+    pub(super) fn book(&mut self, key: &[u8], change: Stored) {
+        let Some(at) = self.position_of(key) else {
+            return;
+        };
+        let region = &mut self.regions[at];
+        if region
+            .uncounted_from
+            .as_deref()
+            .is_none_or(|from| key < from)
+        {
+            region.stored += change;
+        }
+    }
+
+    /// What the user `name` stores; `None` if it is no tenant.
+    pub fn stored_by(&self, name: &str) -> Option<Stored> {
+        let mut sum = Stored::default();
+        for at in self.tenants.get(name)?.iter().cloned().flatten() {
+            sum += self.regions[at].stored;
+        }
+        Some(sum)
+    }
+
+    pub fn tenants(&self) -> impl Iterator<Item = (&str, Stored)> {
+        self.tenants
+            .keys()
+            .filter_map(|name| Some((name.as_str(), self.stored_by(name)?)))
+    }
+}
+
+impl Region {
+    /// Counts further keys, until they have `versions_max` versions.
+    fn count(
+        &mut self,
+        core: &Core,
+        engine: &dyn Engine,
+        versions_max: usize,
+    ) -> Result<(), EngineError> {
+        let Some(from) = self.uncounted_from.take() else {
+            return Ok(());
+        };
+        let range = KeyRange::new(&from, self.end.as_deref().unwrap_or(&[0]));
+        let mut versions = 0;
+        let walked = core.index.visit_retained(range, |key, revs, memory_bytes| {
+            if versions >= versions_max {
+                return ControlFlow::Break(Ok(Bytes::copy_from_slice(key)));
+            }
+            versions += revs.len();
+            self.stored += match disk_bytes(core, engine, revs) {
+                Ok(disk_bytes) => Stored {
+                    disk_bytes,
+                    memory_bytes: (memory_bytes + core.leases.memory_of_key(key)).cast_signed(),
+                },
+                Err(error) => return ControlFlow::Break(Err(error)),
+            };
+            ControlFlow::Continue(())
+        });
+        self.uncounted_from = walked.break_value().transpose()?;
+        Ok(())
+    }
+}
+
+/// What a record of `bytes` counts.
+pub(super) const fn record_cost(bytes: usize) -> i64 {
+    (bytes as u64 + QUOTA_RECORD_BYTES).cast_signed()
+}
+
+/// The size of the records of `revs`, which must be in the engine. This reads none of them.
+pub(super) fn disk_bytes(
+    core: &Core,
+    engine: &dyn Engine,
+    revs: &[Rev],
+) -> Result<i64, EngineError> {
+    let size = |rev: &Rev| match &core.sizes {
+        Some(sizes) => Ok(sizes.of(*rev).cast_signed()),
+        None => Ok(engine
+            .value_bytes(&records::lookup_key(*rev))?
+            .map_or(0, record_cost)),
+    };
+    revs.iter().map(size).sum()
+}
+
+impl EtcdState {
+    /// Counts what each tenant stores, now and from now on.
+    pub(crate) fn count_tenants(&mut self) -> Result<(), MachineError> {
+        self.shared.ledger.get_or_init(SharedLedger::default);
+        self.rebuild_ledger(&self.shared.core.read())
+    }
+
+    /// Counts all of `core` at once, so that the quota holds from the first request after a start or a resync.
+    pub(super) fn rebuild_ledger(&self, core: &Core) -> Result<(), MachineError> {
+        let Some(shared) = self.shared.ledger.get() else {
+            return Ok(());
+        };
+        let mut ledger = Ledger::default().with_tenants_of(&self.auth);
+        for region in &mut ledger.regions {
+            region
+                .count(core, &*self.shared.engine, usize::MAX)
+                .map_err(storage)?;
+        }
+        *shared.write() = ledger;
+        Ok(())
+    }
+
+    /// Follows a change of users or roles.
+    pub(super) fn update_tenants(&self) {
+        if let Some(shared) = self.shared.ledger.get() {
+            let ledger = shared.read().with_tenants_of(&self.auth);
+            *shared.write() = ledger;
+        }
+    }
+
+    /// Takes one step in counting the new regions, and returns whether there was any.
+    pub(super) fn continue_counting(&self) -> Result<bool, MachineError> {
+        let Some(shared) = self.shared.ledger.get() else {
+            return Ok(false);
+        };
+        let is_unfinished = |region: &Region| region.uncounted_from.is_some();
+        let Some(at) = shared.read().regions.iter().position(is_unfinished) else {
+            return Ok(false);
+        };
+        let mut region = shared.read().regions[at].clone();
+        let counted = region.count(
+            &self.shared.core.read(),
+            &*self.shared.engine,
+            LEDGER_VERSIONS_PER_STEP,
+        );
+        counted.map_err(storage)?;
+        shared.write().regions[at] = region;
+        Ok(true)
+    }
+}
