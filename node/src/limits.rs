@@ -116,6 +116,8 @@ pub const DISK_RESERVE_DIVISOR: u64 = 8;
 pub const DISK_RESERVE_BYTES: u64 = 192 << 20;
 /// Lower bound of the disk reserve: one log segment, plus space to apply the entries in flight.
 pub const DISK_RESERVE_MIN_BYTES: u64 = 96 << 20;
+/// The part of the reserve that not even a deletion may use. It leaves a pack room to copy records.
+pub const DISK_FLOOR_BYTES: u64 = 64 << 20;
 /// Minimum disk size: enough for the log, the state, the reserve and some data. A 512 MiB volume
 /// has this much after formatting.
 pub const DISK_MIN_BYTES: u64 = 448 << 20;

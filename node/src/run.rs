@@ -199,6 +199,9 @@ async fn serve<I: Interface>(
     };
     if result.is_ok() {
         tokio::join!(engine.prepare_for_exit(config), departures.exit());
+        // A client that gets no answer to a commit may submit it again.
+        let finished = engine.interface.quiesce();
+        let _ = tokio::time::timeout(Duration::from_millis(DRAIN_MS), finished).await;
     }
     engine.shut_down(&tasks, &shutdown).await;
     result

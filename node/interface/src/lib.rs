@@ -42,4 +42,4 @@ pub use replication::{
 };
 pub use site_secrets::SiteSecrets;
 pub use standby_slots::{Slot, Slots};
-pub use writer::{OrderedReplication, Writer};
+pub use writer::{OrderedReplication, ReserveUse, Writer};

@@ -99,6 +99,12 @@ pub trait StateMachine: Send + 'static {
         self.apply(entries).map(|outcomes| outcomes.len())
     }
 
+    /// Whether applying `entry` writes to the disk. An entry that does not is applied on a full disk
+    /// too, so that a new primary can serve reads there.
+    fn needs_space(&self, _entry: &Entry) -> bool {
+        true
+    }
+
     /// The position of the last applied entry.
     fn applied(&self) -> Position;
 

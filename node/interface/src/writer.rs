@@ -7,6 +7,19 @@ use bytes::Bytes;
 
 use crate::replication::{Replication, ReplicationError, ReplicationFuture};
 
+/// How much of the disk's reserve a write may use. A protocol in which a deletion is a write like
+/// any other needs the reserve to get out of a full disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ReserveUse {
+    /// The write only adds data.
+    #[default]
+    None,
+    /// The write adds data, but may be part of a deletion.
+    Half,
+    /// The write may use all that the node does not need to keep running.
+    All,
+}
+
 /// Appends commands to the log in call order, while this node stays primary.
 ///
 /// The commands that take effect are always a prefix of those submitted: after one is refused or
@@ -19,7 +32,7 @@ pub trait Writer: Send + Sync + 'static {
 
     /// Checks that the disk and the queue can take `bytes` more, before the caller promises a
     /// write. Fails with `DiskFull` or `Overloaded`, which do not close the writer.
-    fn reserve(&self, bytes: u64) -> Result<(), ReplicationError>;
+    fn reserve(&self, bytes: u64, reserve: ReserveUse) -> Result<(), ReplicationError>;
 
     /// Waits until `bytes` of bulk data may be submitted without delaying small commands,
     /// heartbeats or a promotion of the standby. Waiters are served in order.

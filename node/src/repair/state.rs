@@ -203,14 +203,15 @@ impl StoppedVolume<'_> {
         }
         let replays = |applied| continues(self.log, applied);
         let is_earlier = remains.is_earlier_state;
-        let mut salvage = EtcdSalvage::plan(remains, &replays)?;
+        let log = |visit: &mut dyn FnMut(Entry)| read_log(self.volume, self.log.base, visit);
+        let mut salvage = EtcdSalvage::plan(remains, &replays, &log)?;
         // The journal up to its break is an earlier state, which loses nothing if the log continues it.
         // Otherwise the writes after the break are kept too. They are also kept on a restored volume,
         // whose journal begins with another cluster's positions that may equal this log's.
         let is_restored = !matches!(self.volume.load_restore(), Ok(None));
         if is_earlier && (is_restored || !salvage.applied.is_some_and(replays)) {
             drop(salvage);
-            salvage = EtcdSalvage::plan(read(AfterBreak::Keep)?, &replays)?;
+            salvage = EtcdSalvage::plan(read(AfterBreak::Keep)?, &replays, &log)?;
         }
         let reached = match salvage.applied {
             Some(applied) => applied.index,

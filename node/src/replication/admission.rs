@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
-use standby_interface::ReplicationError;
+use standby_interface::{ReplicationError, ReserveUse};
 
 use super::Shared;
 use crate::disk_watch::reserve_bytes;
+use crate::limits::DISK_FLOOR_BYTES;
 
 /// Rejects an oversized command early, because the log rejecting it would be fatal.
 pub(super) fn check_entry_size(
@@ -31,6 +32,37 @@ pub(super) fn check_disk_space(
     let needed_bytes = reserve_bytes(shared.disk.total_bytes.load(Ordering::Relaxed));
     let too_large = |bytes| free_bytes.saturating_sub(bytes) < needed_bytes;
     if shared.disk.is_full.load(Ordering::Relaxed) || planned_bytes.is_some_and(too_large) {
+        return Err(ReplicationError::DiskFull {
+            free_bytes,
+            needed_bytes,
+        });
+    }
+    Ok(())
+}
+
+/// Like [`check_disk_space`], for a write that may use a part of the reserve.
+pub(super) fn check_reserve(
+    shared: &Shared,
+    planned_bytes: u64,
+    reserve: ReserveUse,
+) -> Result<(), ReplicationError> {
+    let refusal = check_disk_space(shared, Some(planned_bytes));
+    let Err(ReplicationError::DiskFull {
+        free_bytes,
+        needed_bytes,
+    }) = refusal
+    else {
+        return refusal;
+    };
+    let needed_bytes = match reserve {
+        ReserveUse::None => return refusal,
+        ReserveUse::Half => needed_bytes.midpoint(DISK_FLOOR_BYTES),
+        ReserveUse::All => DISK_FLOOR_BYTES,
+    };
+    if free_bytes.saturating_sub(planned_bytes) < needed_bytes
+        || shared.log.awaits_space.load(Ordering::Relaxed)
+        || shared.disk.inodes.lock().are_exhausted()
+    {
         return Err(ReplicationError::DiskFull {
             free_bytes,
             needed_bytes,

@@ -90,6 +90,8 @@ pub struct ApplyThread<M: StateMachine> {
     pub machine: M,
     /// Reads the entries to apply.
     pub log: LogReader,
+    /// The log's last entry when the process started.
+    pub last_at_start: Position,
     /// The job queue.
     pub jobs: Jobs<ApplyJob<M::Outcome>>,
     /// The driver's inbox.
@@ -264,16 +266,7 @@ impl<M: StateMachine> ApplyThread<M> {
                     .is_some_and(|entry| entry.position.index == from),
                 "the log contains the committed, unapplied index {from}"
             );
-            // Another writer may have filled the disk since the last poll.
-            if self.shared.disk.free_bytes.load(Ordering::Relaxed) < DISK_AMPLE_BYTES {
-                refresh_free_space(&self.shared);
-            }
-            if !may_apply(&self.shared) {
-                // The log is released only up to the checkpoint, and that may be the only space to
-                // gain.
-                self.checkpoint();
-            }
-            self.wait_for_space(|| false);
+            self.fit_to_disk(&mut entries);
             let awaited = waiters.peek().map(|(index, _)| *index);
             let unawaited = entries
                 .partition_point(|entry| awaited.is_none_or(|index| entry.position.index < index));
@@ -314,6 +307,27 @@ impl<M: StateMachine> ApplyThread<M> {
             .applied_bytes
             .fetch_add(bytes, Ordering::Relaxed);
         bytes
+    }
+
+    /// On a full disk, keeps only the first entries that need no space, or else waits for space.
+    fn fit_to_disk(&mut self, entries: &mut Vec<Entry>) {
+        // Another writer may have filled the disk since the last poll.
+        if self.shared.disk.free_bytes.load(Ordering::Relaxed) < DISK_AMPLE_BYTES {
+            refresh_free_space(&self.shared);
+        }
+        if may_apply(&self.shared) {
+            return;
+        }
+        // The log is released only up to the checkpoint, and that may be the only space to gain.
+        let has_checkpoint = self.checkpoint();
+        // Without room for a checkpoint, the last run could not save its latest work. The start has
+        // discarded that, so the space for repeating it is there.
+        let is_repeated = |entry: &Entry| !has_checkpoint && entry.position <= self.last_at_start;
+        let fits = |entry: &&Entry| is_repeated(entry) || !self.machine.needs_space(entry);
+        match entries.iter().take_while(fits).count() {
+            0 => _ = self.wait_for_space(|| false),
+            count => entries.truncate(count),
+        }
     }
 
     /// Blocks while disk space is low. An engine that runs out needs a restart, which would

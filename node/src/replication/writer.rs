@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_core::Index;
-use standby_interface::{OrderedReplication, ReplicationError, ReplicationFuture, Writer};
+use standby_interface::{
+    OrderedReplication, ReplicationError, ReplicationFuture, ReserveUse, Writer,
+};
 use tokio::sync::{mpsc, oneshot};
 
-use super::admission::{check_disk_space, check_entry_size};
+use super::admission::{check_entry_size, check_reserve};
 use super::ordered::Term;
 use super::{Command, NodeReplication, Shared};
 
@@ -69,9 +71,9 @@ impl Writer for NodeWriter {
         Ok(())
     }
 
-    fn reserve(&self, bytes: u64) -> Result<(), ReplicationError> {
+    fn reserve(&self, bytes: u64, reserve: ReserveUse) -> Result<(), ReplicationError> {
         let uncommitted = self.shared.clients.ordered.check_capacity(&self.term)?;
-        check_disk_space(&self.shared, Some(bytes.saturating_add(uncommitted)))
+        check_reserve(&self.shared, bytes.saturating_add(uncommitted), reserve)
     }
 
     fn bulk_capacity(&self, bytes: u64) -> ReplicationFuture<'_, ()> {

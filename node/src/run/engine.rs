@@ -300,6 +300,7 @@ fn start_threads<I: Interface>(
     };
     let apply_thread = ApplyThread {
         machine: parts.state,
+        last_at_start: parts.reader.last(),
         log: parts.reader,
         jobs: apply_inbox,
         driver: driver.clone(),

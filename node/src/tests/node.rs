@@ -257,6 +257,7 @@ fn start_threads(
     tasks.spawn_local(run_log_jobs(log_thread, behind, log_inbox, found.hangs));
     let apply_thread = ApplyThread {
         machine: found.machine,
+        last_at_start: found.reader.last(),
         log: found.reader,
         jobs: jobs()?.1,
         driver: driver.clone(),

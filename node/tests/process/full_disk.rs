@@ -3,6 +3,8 @@
 //! A node checks the free bytes before it applies, but not the inodes. So a follower without inodes
 //! gets `ENOSPC` at a predictable point: in a flush, or when it starts a segment.
 
+mod runbook;
+
 use standby_testkit::LoopbackCluster;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use tempfile::TempDir;

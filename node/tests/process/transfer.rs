@@ -290,6 +290,60 @@ fn a_rerun_refuses_a_target_that_lacks_blobs() {
     let allowed = run(&format!("{WITH_BLOBS} --allow-missing-blobs")).unwrap();
     assert!(allowed.contains("stay missing: 6"), "{allowed}");
     assert!(run("check").unwrap_err().contains("2 problems"));
+
+    for expected in ["and 2 blobs", "and 0 blobs"] {
+        let added = run(&format!("{WITH_BLOBS} --add-blobs")).unwrap();
+        assert!(added.contains(expected), "{added}");
+        assert!(run("check").unwrap().contains("no problems"));
+    }
+}
+
+#[test]
+fn a_rerun_notices_a_blob_of_the_same_size_with_other_contents() {
+    let workspace = Workspace::new();
+    for (name, mut content) in blobs(&workspace.path("fixtures/history/blobs")) {
+        content.fill(0);
+        let path = workspace.path("zeroed").join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+    let run = |line: &str| workspace.run(&format!("{line} --data-dir data"));
+    run("import fixtures/history/Data.fs --blob-dir zeroed").unwrap();
+    let error = run(WITH_BLOBS).unwrap_err();
+    assert!(error.contains("its source has other contents"), "{error}");
+}
+
+const SECRET: &str = "the text of a form that must be erased";
+
+fn has_secret(directory: &Path) -> bool {
+    let grep = Command::new("grep").args(["-rqF", SECRET]).arg(directory).status();
+    let code = grep.expect("grep runs").code();
+    assert!(matches!(code, Some(0 | 1)));
+    code == Some(0)
+}
+
+/// Follows "Erasing data" in the manual.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_a_packed_database_has_nothing_of_what_was_deleted() {
+    let cluster = start::<Zeo>(2).await;
+    let Zeo(mut client) = crate::support::client(&cluster, 0).await;
+    let page = |text: &str| format!("capp\nPage\n.V{text}\n.").into_bytes();
+    let id = client.begin();
+    client.store(id, (Oid::ROOT, Tid::ZERO, &page(SECRET)));
+    let attachment = (Oid(1), Tid::ZERO, &b"cZODB.blob\nBlob\n.N."[..]);
+    client.store_blob(id, attachment, SECRET.as_bytes()).await.unwrap();
+    client.vote(id).await.unwrap();
+    let written = client.finish(id).await.unwrap();
+    client.commit(&[(Oid::ROOT, written, &page("kept"))]).await.unwrap();
+
+    let workspace = Workspace::new();
+    let server = cluster.node(0).client_address();
+    workspace.run(&format!("pack --days 0 --server {server}")).unwrap();
+    assert!(has_secret(cluster.node(0).data_dir()), "the log has it");
+    workspace.run(&format!("export out.fs --server {server}")).unwrap();
+    workspace.run("import out.fs --data-dir data").unwrap();
+    assert!(workspace.run("check --data-dir data").unwrap().contains("no problems"));
+    assert!(!has_secret(&workspace.path("")));
 }
 
 #[test]

@@ -101,6 +101,18 @@ pub(crate) fn missing_object(oid: impl Into<Value>) -> Exception {
     Exception::new(POS_KEY_ERROR, Value::Tuple(vec![oid.into()]))
 }
 
+/// Has the arguments of ZODB's own error for a missing blob file.
+pub(crate) fn missing_blob(oid: Oid, tid: Tid) -> Exception {
+    let text = format!(
+        "No blob file for object {oid} in transaction {tid}. If an import left it out, \
+         `import --add-blobs` adds it"
+    );
+    Exception::new(
+        POS_KEY_ERROR,
+        Value::Tuple(vec![text.into(), oid.into(), tid.into()]),
+    )
+}
+
 /// Clients rebuild `MultipleUndoErrors`, but not its base class `UndoError`.
 pub(crate) fn undo_error(oid: Option<Oid>, reason: impl Display) -> Exception {
     let error = Value::Tuple(vec![oid.into(), reason.to_string().into()]);

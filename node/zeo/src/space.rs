@@ -1,5 +1,9 @@
 //! Admits a write only if it can be applied. A committed entry that does not fit stops every node,
 //! and the file system does not yet show what earlier votes were promised.
+//!
+//! In ZODB, deleting content is a commit like any other, so a full disk must still take some. The
+//! likelier a commit is to be a deletion, the deeper it may reach into the disk's reserve: uploads
+//! stop first, then commits that create objects, and those that only change objects stop last.
 
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -9,7 +13,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use standby_core::texts::DISK_TOO_FULL;
 use standby_core::texts::zeo::OUT_OF_INODES;
-use standby_interface::{Limit, ReplicationError, Writer};
+use standby_interface::{Limit, ReplicationError, ReserveUse, Writer};
 use standby_store::disk::{Inodes, disk_space};
 use standby_zeo_protocol::Exception;
 
@@ -25,6 +29,7 @@ pub(crate) struct Need {
     inodes: u64,
     /// The contents of blobs, which are copied if their directory is external.
     blob_bytes: u64,
+    reserve: ReserveUse,
 }
 
 impl Need {
@@ -33,6 +38,12 @@ impl Need {
             bytes: bytes as u64,
             inodes: is_blob.into(),
             blob_bytes: 0,
+            // The vote decides on the transaction, and a refusal frees its stage.
+            reserve: if is_blob {
+                ReserveUse::None
+            } else {
+                ReserveUse::All
+            },
         }
     }
 
@@ -49,10 +60,18 @@ impl Need {
             inodes += 1 + u64::from(directories);
         }
         let bytes = transaction.size() + transaction.written() as u64 * INDEX_ENTRY_BYTES;
+        let reserve = if inodes > 0 {
+            ReserveUse::None
+        } else if transaction.may_create() {
+            ReserveUse::Half
+        } else {
+            ReserveUse::All
+        };
         Self {
             bytes,
             inodes,
             blob_bytes,
+            reserve,
         }
     }
 
@@ -61,6 +80,7 @@ impl Need {
             bytes: with(self.bytes, other.bytes),
             inodes: with(self.inodes, other.inodes),
             blob_bytes: with(self.blob_bytes, other.blob_bytes),
+            ..self
         }
     }
 }
@@ -143,7 +163,10 @@ impl Space {
         } else {
             0
         };
-        match writer.reserve(open.bytes + open.inodes * BLOCK_BYTES + copies) {
+        match writer.reserve(
+            open.bytes + open.inodes * BLOCK_BYTES + copies,
+            need.reserve,
+        ) {
             Ok(()) => ledger.granted = granted,
             Err(ReplicationError::Overloaded) => return Ok(None),
             Err(error @ ReplicationError::DiskFull { .. }) => {

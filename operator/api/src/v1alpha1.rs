@@ -22,7 +22,7 @@ mod status;
 pub use self::cluster::{Failover, StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 pub use self::scrub::{Scrub, ScrubStatus};
-pub use self::status::{NodeStatus, StandbyClusterStatus};
+pub use self::status::{CommittedStatus, NodeStatus, StandbyClusterStatus};
 pub use crate::backup::{
     Addressing, Backup, BackupStatus, BaseBackup, BaseSchedule, Bootstrap, Checksum, EtcdSnapshot,
     OnCreate, RestorableRange, Restore, RestoreFallback, RestoreTarget, Revisions, Store,

@@ -86,6 +86,8 @@ pub enum Mutant {
     ReportedNodeUnchecked,
     /// V11: a node with an unconfirmed log is promoted although another node has a longer one.
     ShorterLogPromoted,
+    /// V11: the commit index in the status, by which such a node is judged, lacks the last commit.
+    StatusIndexStale,
     /// V3, V11: a process leads a view that was recorded for its previous run.
     RunIgnored,
     /// V12: a source feeds its whole log, regardless of its commit index.
@@ -102,7 +104,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// Every mutant.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 47] = [
         Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
@@ -143,6 +145,7 @@ impl Mutant {
         Self::CompleteNodeUnchecked,
         Self::ReportedNodeUnchecked,
         Self::ShorterLogPromoted,
+        Self::StatusIndexStale,
         Self::RunIgnored,
         Self::FeedIgnoresCommit,
         Self::FeedSendsAnyView,

@@ -312,6 +312,7 @@ fn bounds_for(mutant: Mutant) -> Bounds {
         Mutant::CompleteNodeUnchecked
         | Mutant::ReportedNodeUnchecked
         | Mutant::ShorterLogPromoted
+        | Mutant::StatusIndexStale
         | Mutant::RunIgnored => TAIL_LOSS,
         Mutant::AcknowledgementGrantsNothing => OLD_LEASES,
         Mutant::LeaseBySynchronousOnly => MORE_LEASES,

@@ -26,8 +26,11 @@ const RESOURCES: [(&str, &str); 9] = [
     ("apis/policy/v1", "poddisruptionbudgets"),
     ("apis/networking.k8s.io/v1", "networkpolicies"),
 ];
-/// A pod gets this annotation when the operator next applies all objects, which may be minutes later.
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// A pod gets these annotations some time after it has started.
+const FOR_AUTOSCALERS: [&str; 2] = [
+    "cluster-autoscaler.kubernetes.io/safe-to-evict",
+    "karpenter.sh/do-not-disrupt",
+];
 /// The path of the value that says whether the operation replaced the CA.
 const CA_CHANGED: &str = "caChanged";
 
@@ -278,7 +281,7 @@ fn metadata(metadata: &Value, cluster: &Value) -> Value {
     }
     // Most values are times or hashes.
     let annotations: BTreeMap<_, _> = entries(&metadata["annotations"])
-        .filter(|(key, _)| *key != SAFE_TO_EVICT)
+        .filter(|(key, _)| !FOR_AUTOSCALERS.contains(&key.as_ref()))
         .map(|(key, _)| (key, "present"))
         .collect();
     let owners = elements(&metadata["ownerReferences"])

@@ -86,6 +86,17 @@ impl<'a> KeyRange<'a> {
         Self { key, end }
     }
 
+    /// The bounds, for a search in an ordered map.
+    pub const fn bounds(self) -> (std::ops::Bound<&'a [u8]>, std::ops::Bound<&'a [u8]>) {
+        use std::ops::Bound::{Excluded, Included, Unbounded};
+        let to = match self.end {
+            End::Point => Included(self.key),
+            End::Open => Unbounded,
+            End::Before(end) => Excluded(end),
+        };
+        (Included(self.key), to)
+    }
+
     /// The bounds; `None` for a single key.
     const fn span(self) -> Option<Span<'a>> {
         let to = match self.end {

@@ -370,6 +370,11 @@ impl StateMachine for EtcdState {
         Ok(self.apply_all(entries, Responses::Unwanted)?.len())
     }
 
+    fn needs_space(&self, entry: &Entry) -> bool {
+        // With segments, the metadata stays in memory until the next checkpoint.
+        entry.kind == standby_core::EntryKind::Data || !self.view().has_segments()
+    }
+
     fn applied(&self) -> Position {
         self.applied
     }

@@ -1,8 +1,11 @@
 //! Builds a state from the [`Remains`] of a damaged engine, and reports what may be lost.
 //!
-//! A lost record may have been the newest version or the deletion of any key. So the report can
-//! only name revisions: a key that changed after the last lost revision is current, and any other
-//! may not be.
+//! Lost records are first recovered from the log, as far as it still has their entries. Any other
+//! may have been the newest version or the deletion of any key. So the report can only name
+//! revisions: a key that changed after the last lost revision is current, and any other may not be.
+
+mod recovery;
+mod replay;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
@@ -14,6 +17,7 @@ use prost::Message as _;
 use standby_core::Position;
 use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Reclaimed, Remains};
 
+use self::recovery::{ReadLog, Sources};
 use super::index::Rev;
 use super::records::{self, Metadata};
 use super::write::Head;
@@ -23,6 +27,10 @@ use crate::pb::statepb;
 /// The TTL of a lease whose record is lost. Its holder has that long to renew it.
 const LOST_LEASE_TTL_S: i64 = 3600;
 const BATCH_BYTES: usize = 1 << 20;
+/// The number of gaps, from the newest, that are sought in the log. Each takes two reads of the state.
+const RECOVERED_GAPS_MAX: usize = 32;
+/// The most keys that one line of the report names.
+const NAMED_KEYS_MAX: usize = 100;
 
 /// What the readable records say about a key.
 struct Newest {
@@ -40,6 +48,8 @@ pub struct Salvage {
     /// All pairs other than records: the leases, the metadata, the alarms and the auth state.
     hot: BTreeMap<Bytes, Bytes>,
     keys: HashMap<Vec<u8>, Newest>,
+    /// The lost records that the log had.
+    recovered: BTreeMap<Rev, Bytes>,
     /// The highest revision to keep.
     pub revision: i64,
     /// The applied position, unless it is lost.
@@ -52,7 +62,11 @@ pub struct Salvage {
 
 impl Salvage {
     /// Reads all of `remains`. `replays` says whether the log has the entries after a position.
-    pub fn plan(remains: Remains, replays: &dyn Fn(Position) -> bool) -> io::Result<Self> {
+    pub fn plan(
+        remains: Remains,
+        replays: &dyn Fn(Position) -> bool,
+        log: ReadLog<'_>,
+    ) -> io::Result<Self> {
         let mut hot = BTreeMap::new();
         for pair in remains.pairs() {
             let (key, value) = pair?;
@@ -75,9 +89,9 @@ impl Salvage {
         // or the log will write them again.
         let ends_at_head = !remains.is_doubtful(records::META_REVISION)
             && (hot.contains_key(records::META_PARTIAL) || applied.is_some_and(replays));
-        let causes = remains.gaps.iter().map(|gap| gap.cause.clone());
         let mut salvage = Self {
-            losses: Vec::from_iter(causes.collect::<BTreeSet<_>>()),
+            losses: Vec::new(),
+            recovered: BTreeMap::new(),
             remains,
             hot,
             keys: HashMap::new(),
@@ -89,6 +103,11 @@ impl Salvage {
             applied,
             may_disable_auth: false,
         };
+        if let Some(applied) = applied.filter(|_| ends_at_head) {
+            salvage.recover_gaps(log, applied, head)?;
+        }
+        let causes = salvage.remains.gaps.iter().map(|gap| gap.cause.clone());
+        salvage.losses.splice(..0, causes.collect::<BTreeSet<_>>());
         let missing = salvage.read_records(head)?;
         if !salvage.losses.is_empty() || applied.is_none() {
             salvage.describe_records(&missing);
@@ -99,16 +118,72 @@ impl Salvage {
         Ok(salvage)
     }
 
-    /// Finds each key's newest version, and returns the uncompacted revisions that have no record.
-    fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
-        let mut missing = Vec::new();
-        let mut last = head.compacted.max(Head::EMPTY.revision);
+    /// Passes each readable or recovered record that is kept to `visit`, in order.
+    fn each_record(&self, visit: &mut dyn FnMut(Rev, Bytes) -> io::Result<()>) -> io::Result<()> {
+        let mut recovered = self.recovered.iter().peekable();
         for pair in self.remains.pairs() {
             let (key, record) = pair?;
             let Some(rev) = records::record_rev(&key).filter(|rev| rev.main <= self.revision)
             else {
                 break;
             };
+            while let Some((earlier, record)) = recovered.next_if(|(lost, _)| **lost < rev) {
+                visit(*earlier, record.clone())?;
+            }
+            visit(rev, record)?;
+        }
+        recovered.try_for_each(|(rev, record)| visit(*rev, record.clone()))
+    }
+
+    /// Recovers what the log has of the gaps among the records, and removes each gap that it closes.
+    fn recover_gaps(&mut self, log: ReadLog<'_>, applied: Position, head: Head) -> io::Result<()> {
+        let bounds = |gap: &Gap| {
+            records::record_rev(&gap.from).zip(records::record_rev(gap.through.as_deref()?))
+        };
+        let gaps: BTreeSet<_> = self.remains.gaps.iter().filter_map(bounds).collect();
+        for &(from, through) in gaps
+            .iter()
+            .skip(gaps.len().saturating_sub(RECOVERED_GAPS_MAX))
+        {
+            let sources = Sources {
+                records: &|visit| self.each_record(visit),
+                log,
+                applied,
+                head,
+            };
+            let found = sources.recover(&(from..=through))?;
+            if found.is_exact {
+                self.remains
+                    .gaps
+                    .retain(|gap| bounds(gap) != Some((from, through)));
+            } else {
+                let keys = found.records.values().map(|kv| kv.key.clone()).collect();
+                self.name_keys("the log has the values, but not the versions, of", &keys);
+                self.name_keys("by the log, the lost changes may concern", &found.doubtful);
+            }
+            let encode = |(rev, kv)| (rev, records::encode_record(&kv));
+            self.recovered.extend(found.records.into_iter().map(encode));
+        }
+        Ok(())
+    }
+
+    fn name_keys(&mut self, finding: &str, keys: &BTreeSet<Bytes>) {
+        let quoted = |key: &Bytes| format!("\"{}\"", key.escape_ascii());
+        let mut names: Vec<_> = keys.iter().take(NAMED_KEYS_MAX).map(quoted).collect();
+        if keys.len() > names.len() {
+            names.push(format!("and {} more keys", keys.len() - names.len()));
+        }
+        if !names.is_empty() {
+            self.losses.push(format!("{finding} {}", names.join(", ")));
+        }
+    }
+
+    /// Finds each key's newest version, and returns the uncompacted revisions that have no record.
+    fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
+        let mut missing = Vec::new();
+        let mut last = head.compacted.max(Head::EMPTY.revision);
+        let mut keys = HashMap::new();
+        self.each_record(&mut |rev, record| {
             if rev.main > last + 1 {
                 missing.push(last + 1..=rev.main - 1);
             }
@@ -120,15 +195,17 @@ impl Salvage {
                 (_, 0) => true,
                 (old, new) => new == old + 1 && before.created == kv.create_revision,
             };
-            let before = self.keys.get(&kv.key).filter(follows);
+            let before = keys.get(&kv.key).filter(follows);
             let newest = Newest {
                 created: kv.create_revision,
                 version: kv.version,
                 lease: kv.lease,
                 whole_from: before.map_or(rev, |before| before.whole_from),
             };
-            self.keys.insert(kv.key, newest);
-        }
+            keys.insert(kv.key, newest);
+            Ok(())
+        })?;
+        self.keys = keys;
         if head.revision > last {
             missing.push(last + 1..=head.revision);
         }
@@ -265,12 +342,8 @@ impl Salvage {
         let write = |batch| engine.write(batch).map_err(io::Error::other);
         let mut batch = Batch::default();
         let mut bytes = 0;
-        for pair in self.remains.pairs() {
-            let (key, record) = pair?;
-            let Some(rev) = records::record_rev(&key).filter(|rev| rev.main <= self.revision)
-            else {
-                break;
-            };
+        self.each_record(&mut |rev, record| {
+            let key = records::record_key(rev);
             let newest = self.keys.get(&Metadata::decode(&record[..])?.key);
             if self.losses.is_empty() || newest.is_some_and(|newest| rev >= newest.whole_from) {
                 bytes += key.len() + record.len();
@@ -280,7 +353,8 @@ impl Salvage {
                 write(std::mem::take(&mut batch))?;
                 bytes = 0;
             }
-        }
+            Ok(())
+        })?;
         for (key, value) in &self.hot {
             batch.put(key.clone(), value.clone());
         }

@@ -60,6 +60,7 @@ impl SnapshotOptions {
         for (flag, is_given) in [
             ("--blob-dir", files.blob_dir.is_some()),
             ("--allow-missing-blobs", files.allow_missing_blobs),
+            ("--add-blobs", files.add_blobs),
             ("--allow-unreadable-records", files.allow_unreadable_records),
             ("--allow-truncated", files.allow_truncated),
             ("--allow-renumbering", files.allow_renumbering),

@@ -46,6 +46,7 @@ fn start_with_entries_of(store: Store, payload_bytes: u64) -> Running {
     let (sender, queue) = jobs().expect("create a queue");
     let thread = ApplyThread {
         machine: Machine::open(&store),
+        last_at_start: standby_core::Position::START,
         log,
         jobs: queue,
         driver,

@@ -77,17 +77,20 @@ fn failed_reservation_leaves_the_writer_open() {
     let free = &writer.shared.disk.free_bytes;
     free.store(DISK_RESERVE_BYTES + 1_000, Ordering::Relaxed);
     submit(&writer, 400);
-    assert_eq!(writer.reserve(600), Ok(()));
+    assert_eq!(writer.reserve(600, ReserveUse::None), Ok(()));
     for bytes in [601, u64::MAX] {
-        let refused = writer.reserve(bytes);
+        let refused = writer.reserve(bytes, ReserveUse::None);
         assert!(matches!(refused, Err(ReplicationError::DiskFull { .. })));
     }
     for _ in 1..PROPOSALS_IN_FLIGHT_MAX {
         submit(&writer, 0);
     }
-    assert_eq!(writer.reserve(1), Err(ReplicationError::Overloaded));
+    assert_eq!(
+        writer.reserve(1, ReserveUse::None),
+        Err(ReplicationError::Overloaded)
+    );
     commit_all(&writer);
-    assert_eq!(writer.reserve(1), Ok(()));
+    assert_eq!(writer.reserve(1, ReserveUse::None), Ok(()));
 }
 
 #[test]
@@ -130,5 +133,23 @@ fn closing_fails_every_waiter() {
     writer.shared.clients.ordered.stop_accepting();
     for waiter in &mut waiters {
         assert!(matches!(waiter.now_or_never(), Some(Err(_))));
+    }
+}
+
+#[test]
+fn reserve_is_spent_in_steps_and_never_below_the_floor() {
+    let (writer, _inbox) = open();
+    for (free_mib, admitted) in [(193, 3), (192, 2), (128, 1), (64, 0)] {
+        writer
+            .shared
+            .disk
+            .free_bytes
+            .store(free_mib << 20, Ordering::Relaxed);
+        for (rank, reserve) in [ReserveUse::All, ReserveUse::Half, ReserveUse::None]
+            .into_iter()
+            .enumerate()
+        {
+            assert_eq!(writer.reserve(1, reserve).is_ok(), rank < admitted);
+        }
     }
 }

@@ -477,10 +477,16 @@ fn corrupt_sealed_journal_fails_every_open() {
     let mut bytes = fs::read(&sealed).unwrap();
     assert!(open().unwrap().get(b"key").unwrap().is_some());
     bytes[0] ^= 0x80;
-    fs::write(&sealed, bytes).unwrap();
+    fs::write(&sealed, &bytes).unwrap();
     for _ in 0..2 {
         assert!(open().unwrap_err().is_corruption());
     }
+    assert!(fs::read(&sealed).unwrap() == bytes, "a salvage needs it");
+
+    // This is what a start of 0.6.0 leaves.
+    fs::write(&sealed, "").unwrap();
+    fs::hard_link(&sealed, dir.path().join("1/0-60.sealed")).unwrap();
+    assert!(open().unwrap_err().is_corruption());
 }
 
 #[test]

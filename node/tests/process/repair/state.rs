@@ -118,6 +118,22 @@ async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn log_fills_in_for_a_damaged_etcd_record_that_was_applied() {
+    for lost in [KEYS + 3, 2 * KEYS - 1] {
+        let (mut cluster, data, id) = only_copy_in::<Client>(false).await;
+        let database = release_log::<Client>(&data, &id);
+        serve_alone(&mut cluster, 1).await;
+        create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
+        shut_down(&mut cluster, 1);
+        assert_eq!(damage_text(&database.join("segments"), &value(lost)), 1);
+
+        assert_says(&repair(&data, &id, "").expect("repaired"), "without loss");
+        serve_alone(&mut cluster, 1).await;
+        assert_holds::<Client>(&cluster, 1, 2 * KEYS).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_fills_in_for_a_damaged_etcd_journal() {
     for has_tables in [true, false] {
         let (mut cluster, data, id) = only_copy_in::<Client>(has_tables).await;

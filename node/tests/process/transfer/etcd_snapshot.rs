@@ -187,3 +187,23 @@ async fn a_standby_has_the_primarys_hash_snapshot_and_locks() {
     standby.unlock(held.key()).await.unwrap();
     assert_ne!(waiting.await.unwrap().unwrap().key(), held.key());
 }
+
+/// Follows "Erasing data" in the manual.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_a_compacted_store_has_nothing_of_what_was_deleted() {
+    use super::{SECRET, has_secret};
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let (_node, mut client) = serve(old.path(), None).await;
+    client.put(SECRET, SECRET, None).await.unwrap();
+    client.delete(SECRET, None).await.unwrap();
+    let written = client.put("kept", "value", None).await.unwrap();
+    let physical = etcd_client::CompactionOptions::new().with_physical();
+    client.compact(written.header().unwrap().revision(), Some(physical)).await.unwrap();
+    assert!(has_secret(old.path()), "the log has it");
+
+    std::fs::write(new.path().join("copy.db"), snapshot(&mut client).await).unwrap();
+    import(new.path(), &["copy.db", "--data-dir=data"]).unwrap();
+    assert!(!has_secret(new.path()));
+    let (_node, mut client) = serve(new.path(), None).await;
+    assert_eq!(client.get("kept", None).await.unwrap().count(), 1);
+}

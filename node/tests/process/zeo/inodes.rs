@@ -32,7 +32,13 @@ pub async fn cluster_with_small_follower<W: Workload>(flags: &[&str]) -> (Tmpfs,
     let mut cluster = start_with::<W>(3, flags).await;
     remount(&disk, "nr_inodes=400");
     shut_down(&mut cluster, 2);
-    let data = cluster.node(2).data_dir();
+    restart_on(&disk, &mut cluster, 2).await;
+    (disk, cluster)
+}
+
+/// Moves the volume of a stopped node to `disk`, and starts the node.
+pub async fn restart_on(disk: &Tmpfs, cluster: &mut LoopbackCluster, at: usize) {
+    let data = cluster.node(at).data_dir();
     let moved = disk.path().join("data");
     assert!(
         Command::new("mv")
@@ -43,8 +49,7 @@ pub async fn cluster_with_small_follower<W: Workload>(flags: &[&str]) -> (Tmpfs,
             .success()
     );
     std::os::unix::fs::symlink(moved, data).expect("a link");
-    cluster.start_node(2).await.expect("restart");
-    (disk, cluster)
+    cluster.start_node(at).await.expect("restart");
 }
 
 /// Takes all free inodes until the result is dropped.

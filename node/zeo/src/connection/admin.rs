@@ -101,11 +101,13 @@ impl Connection {
     }
 
     /// `check_blob(oid, tid, read)` returns the blob's size, or `None` if the revision has no blob.
-    /// It raises `POSKeyError` if the revision is gone, and `StorageError` if the file is bad.
+    /// It raises `POSKeyError` if the revision is gone, and `StorageError` if the file is bad. With a
+    /// fourth argument, it returns the size and the CRC-32C.
     pub(super) fn check_blob(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let oid = args.oid(0)?;
         let tid = args.tid(1)?;
         let read = args.value(2).is_true();
+        let with_checksum = args.value(3).is_true();
         let shared = Arc::clone(&self.shared);
         let abandoned = CancellationToken::new();
         self.answer_later(args, async move {
@@ -116,7 +118,11 @@ impl Connection {
                         && !abandoned.is_cancelled()
                         && blob.next_chunk(BATCH_BYTES)?.is_some()
                     {}
-                    Ok(blob.size().into())
+                    Ok(if with_checksum {
+                        Value::Tuple(vec![blob.size().into(), u64::from(blob.checksum()).into()])
+                    } else {
+                        blob.size().into()
+                    })
                 }
                 None if reader.keeps(oid, tid)? => Ok(Value::None),
                 None => Err(missing_object(oid).into()),

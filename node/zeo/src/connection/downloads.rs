@@ -7,7 +7,7 @@ use standby_zeo_store::{Blob, Reader};
 
 use super::arguments::Arguments;
 use super::{Connection, Outcome, Reply};
-use crate::errors::missing_object;
+use crate::errors::missing_blob;
 use crate::limits::{MESSAGE_OVERHEAD_BYTES, UNRESERVED_BYTES};
 
 pub(super) struct Download {
@@ -42,7 +42,7 @@ impl Connection {
         };
         let bytes = self.chunk_bytes().await?;
         let opened = self.shared.read(move |reader| {
-            let blob = open(reader, oid, tid)?.ok_or_else(|| missing_object(oid))?;
+            let blob = open(reader, oid, tid)?.ok_or_else(|| missing_blob(oid, tid))?;
             let remaining = blob.size();
             Download {
                 id,

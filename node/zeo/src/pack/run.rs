@@ -198,15 +198,19 @@ async fn remove(
         // One batch at a time, so that a commit waits behind one at most.
         term.writer.flush().await?;
     }
-    while shared.reader.info().compacting {
+    loop {
+        // A compaction can end with a failure, so this is read first.
+        let is_done = !shared.reader.info().compacting;
         if let Some(cause) = shared.reader.compaction_failure() {
             return Err(
                 storage_error(format!("cannot remove the packed revisions: {cause}")).into(),
             );
         }
+        if is_done {
+            return Ok(removed);
+        }
         sleep(PACK_POLL).await;
     }
-    Ok(removed)
 }
 
 async fn catch_up(shared: &Shared, mut collector: Collector) -> Result<Collector, Failure> {

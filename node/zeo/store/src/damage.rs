@@ -28,7 +28,7 @@ pub(crate) struct Damage {
     pub losses: Mutex<BTreeSet<Part>>,
     /// The record files in which this run has met damage. The next pack tries to rewrite them.
     pub files: Mutex<BTreeSet<u32>>,
-    /// The last compaction that failed for a reason other than a full disk.
+    /// The last compaction that failed and is not retried.
     pub failed_compaction: Mutex<Option<FailedCompaction>>,
     /// The result of the last scan of the index. It is kept because damage tends to cover neighboring
     /// transactions.

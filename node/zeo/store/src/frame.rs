@@ -141,9 +141,19 @@ pub(crate) enum Frame {
 }
 
 impl Frame {
+    /// Whether the frame that starts with `prefix` has the tag of a header.
+    pub fn is_header(prefix: &[u8]) -> bool {
+        prefix.first() == Some(&TRANSACTION)
+    }
+
+    /// The tid of the header or the oid of the record that starts with `prefix`.
+    pub fn unverified_id(prefix: &[u8]) -> Option<u64> {
+        Some(u64::from_be_bytes(*prefix.get(1..)?.first_chunk()?))
+    }
+
     /// Decodes the next frame of a sequence. `tid` is that of the last header.
     pub fn decode(frame: Bytes, tid: Tid) -> Result<Self> {
-        if frame.first() == Some(&TRANSACTION) {
+        if Self::is_header(&frame) {
             Header::decode(frame).map(Self::Header)
         } else {
             Record::decode(frame, tid).map(Self::Record)

@@ -12,7 +12,7 @@ pub const GARBAGE_OIDS_MAX: usize = 16_384;
 pub const RECORD_FILE_MAX_BYTES: u64 = 256 << 20;
 /// Lower bound of the record file size that is derived from the disk.
 pub const RECORD_FILE_MIN_BYTES: u64 = 4 << 20;
-/// A record file is at most the disk size divided by this, so that a full disk can rewrite one.
+/// A record file is at most the disk size divided by this, which bounds the space for a rewrite.
 pub const RECORD_FILE_DISK_DIVISOR: u64 = 64;
 /// Default memory for the cache of current revisions.
 pub const CACHE_BYTES: u64 = 32 << 20;
@@ -46,10 +46,16 @@ pub const INDEX_BATCH: usize = 4_096;
 pub const LOCATED_REVISIONS_MAX: usize = 65_536;
 /// A record file is rewritten once its size divided by this is dead.
 pub const REWRITE_DEAD_DIVISOR: u64 = 8;
+/// Below this much free space, rewrites are worth a smaller gain.
+pub const REWRITE_SHORT_BYTES: u64 = 512 << 20;
+/// What then takes the place of [`REWRITE_DEAD_DIVISOR`].
+pub const REWRITE_SHORT_DEAD_DIVISOR: u64 = 128;
 /// A record file up to this size is rewritten if it has any dead record.
 pub const REWRITE_ALWAYS_BYTES: u64 = 4 << 20;
 /// Free space that a rewrite leaves. The node stops applying below 40 MiB.
 pub const REWRITE_HEADROOM_BYTES: u64 = 48 << 20;
+/// The space that a rewrite may use even without that headroom, because it is the way to regain it.
+pub const REWRITE_ROOM_MIN_BYTES: u64 = 4 << 20;
 /// A rewrite syncs after this many bytes, so that the log's syncs never wait long.
 pub const REWRITE_SYNC_BYTES: u64 = 2 << 20;
 /// Delay before a compaction that ran out of disk space is retried.

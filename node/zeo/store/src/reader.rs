@@ -220,8 +220,15 @@ impl Reader {
         view.holes.iter().any(|hole| hole.through > tid)
     }
 
-    /// Why this node cannot remove the revisions of the last pack. Never waits.
+    /// Why this node cannot remove the revisions of the last pack.
     pub fn compaction_failure(&self) -> Option<String> {
+        if self.info().compacting && !self.store.has_space() {
+            return Some(format!(
+                "the disk has less than {} MiB of free space. Enlarge the volume or remove other \
+                 files from it, and the pack continues by itself",
+                crate::limits::MAINTENANCE_MIN_FREE_BYTES >> 20
+            ));
+        }
         let pack = self.shared().view.read().summary.pack;
         self.shared().damage.compaction_failure(pack)
     }

@@ -6,6 +6,7 @@
 //!
 //! A damaged stage file is written again from the log, which has the same data until it is released.
 
+mod frames;
 mod records;
 mod stages;
 
@@ -133,6 +134,7 @@ impl Salvage {
         if is_short || records.last < meta.summary.last {
             return Err(StoreError::damaged("a record file is short or missing too"));
         }
+        self.losses.extend_from_slice(&records.losses);
         // The compaction runs again, because the files still have some packed revisions.
         meta.compacted = PackPoint::default();
         meta.resync = None;

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use standby_core::{Entry, Position};
+use standby_core::{Entry, EntryKind, Position};
 use standby_interface::{MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 use standby_store::engine::Engine;
 
+use crate::command::Command;
 use crate::error::StoreError;
 use crate::files::FileSystem;
 use crate::limits::CHECKPOINT_BACKLOG_FACTOR;
@@ -142,6 +143,14 @@ impl StateMachine for ZeoState {
     fn apply(&mut self, entries: &[Entry]) -> Result<Vec<()>, MachineError> {
         let count = self.apply_prefix(entries);
         self.checked(count).map(|count| vec![(); count])
+    }
+
+    fn needs_space(&self, entry: &Entry) -> bool {
+        // The other commands change only memory until the next checkpoint.
+        let writes = |command| matches!(command, Command::Piece { .. } | Command::Commit(_));
+        self.store.shared.view.read().resyncing
+            || (entry.kind == EntryKind::Data
+                && Command::decode(entry.payload.clone()).is_ok_and(writes))
     }
 
     fn applied(&self) -> Position {

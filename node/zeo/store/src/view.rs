@@ -159,6 +159,11 @@ impl Shared {
         self.view.read().files.get(&id).cloned()
     }
 
+    /// The file `id`, unless a rewrite has removed it or cut it off before `offset`.
+    pub fn file_with(&self, id: u32, offset: u64) -> Option<RecordFile> {
+        self.file(id).filter(|file| offset < file.info.len)
+    }
+
     /// The newest published revision of `oid` up to `through`.
     pub fn newest(&self, oid: Oid, through: Tid) -> Result<Option<Revision>> {
         let view = self.view.read();
@@ -195,9 +200,13 @@ impl Shared {
         let tid = revision.tid;
         let part = Part::revision(oid, revision.tid);
         for _ in 0..READ_ATTEMPTS {
-            if let Some(file) = self.file(revision.file) {
-                let read = file.read(revision.offset, revision.frame_len as usize);
-                let read = read.and_then(|frame| Ok((Record::decode(frame.clone(), tid)?, frame)));
+            let file = || self.file_with(revision.file, revision.offset);
+            let read = file().map(|file| -> Result<_> {
+                let frame = file.read(revision.offset, revision.frame_len as usize)?;
+                Ok((Record::decode(frame.clone(), tid)?, frame))
+            });
+            // The file may have been cut off during the read.
+            if let Some(read) = read.filter(|read| read.is_ok() || file().is_some()) {
                 let (record, frame) = read.map_err(|error| error.reading(part))?;
                 if record.oid != oid {
                     break;
@@ -209,7 +218,7 @@ impl Shared {
                     revision.offset,
                 )));
             }
-            // A rewrite replaced the file.
+            // A rewrite has moved the record.
             self.heads.remove(&oid);
             match self.newest(oid, tid)? {
                 Some(moved) if moved.tid == tid => revision = moved,

@@ -78,7 +78,7 @@ impl Walk {
                     return scanned;
                 }
             }
-            // This frame or the transaction's header is damaged.
+            // This frame or the transaction's header is damaged, or a rewrite has cut the file off.
             current.use_index(&self.shared)?;
         }
         current.look_up(&self.shared)
@@ -119,9 +119,9 @@ impl Walk {
         Err(StoreError::damaged("the index names a missing record file"))
     }
 
-    /// Reads a transaction's header; `None` if its file was replaced.
+    /// Reads a transaction's header; `None` if a rewrite has moved it.
     fn enter(&mut self, tid: Tid, extent: Extent) -> Result<Option<Framed<Header>>> {
-        let Some(file) = self.shared.file(extent.file) else {
+        let Some(file) = self.shared.file_with(extent.file, extent.offset) else {
             return Ok(None);
         };
         // The previous transaction's scanner may already have read this one ahead.
@@ -151,6 +151,9 @@ impl Walk {
         let scanner = first.is_ok().then_some(scanner);
         // The scanner reads ahead, and may have failed beyond the header.
         let header = match first.or_else(|_| decode(read_header(&file, extent)?)) {
+            Err(_) if self.shared.file_with(extent.file, extent.offset).is_none() => {
+                return Ok(None);
+            }
             Err(error) if error.is_unreadable() => {
                 self.shared.damage.files.lock().insert(extent.file);
                 let metadata = Metadata {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use prometheus::Registry;
 use standby_core::{Entry, Epoch, Index, NewHistory, Position};
 use standby_interface::{
-    OrderedReplication, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
-    StateMachine, StatusInfo, Writer,
+    OrderedReplication, Replication, ReplicationError, ReplicationFuture, ReserveUse, Role,
+    RoleInfo, StateMachine, StatusInfo, Writer,
 };
 use standby_store::engine::MemoryEngine;
 use standby_zeo::{Access, Invalidations, Server, ServerOptions, ServerParts};
@@ -99,7 +99,7 @@ impl Writer for Handle {
         Ok(())
     }
 
-    fn reserve(&self, needed_bytes: u64) -> Result<(), ReplicationError> {
+    fn reserve(&self, needed_bytes: u64, _: ReserveUse) -> Result<(), ReplicationError> {
         if self.0.disk_full.load(Ordering::SeqCst)
             || needed_bytes > self.0.free_bytes.load(Ordering::SeqCst)
         {

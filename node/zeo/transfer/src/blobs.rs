@@ -95,3 +95,10 @@ fn hex(id: u64) -> String {
     let bytes = id.checked_ilog2().unwrap_or(0) as usize / 8 + 1;
     format!("0x{id:0width$x}", width = bytes * 2)
 }
+
+/// The CRC-32C of a file.
+pub(crate) fn checksum(path: &Path) -> io::Result<u32> {
+    let mut content = crc32c::Crc32cWriter::new(io::sink());
+    io::copy(&mut std::fs::File::open(path)?, &mut content)?;
+    Ok(content.crc32c())
+}

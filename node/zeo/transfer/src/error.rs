@@ -142,8 +142,8 @@ pub enum TransferError {
     /// An earlier import went without blobs that the source has now.
     #[error(
         "the target lacks {count} blobs of transactions that it already has (the first: {first}). \
-         A committed transaction cannot get its blobs later: import into a new database, or pass \
-         --allow-missing-blobs to go on without them"
+         Pass --allow-missing-blobs to finish the import, and then run it with --add-blobs, which \
+         adds the live ones. Only an import into a new database also adds those of old revisions"
     )]
     TargetLacksBlobs {
         /// How many.
@@ -171,9 +171,15 @@ pub enum TransferError {
         "the target is not empty and has another history: its last transaction {0} is not in the \
          file. Resume with the file and the --decompress setting of the first run, or import into \
          a new database before any application connects to it. If an application has committed \
-         to this target, keep it: the file lacks those commits"
+         to this target, keep it: the file lacks those commits. To add blobs that were missing, \
+         pass --add-blobs"
     )]
     OtherHistory(Tid),
+    /// `--add-blobs` was given during an import.
+    #[error(
+        "an import is in progress; finish it, with --allow-missing-blobs if needed, before --add-blobs"
+    )]
+    BlobsBeforeEnd,
     /// The target of an export is in use.
     #[error("{} already exists; an export never overwrites, but --append continues a Data.fs", .0.display())]
     Exists(PathBuf),

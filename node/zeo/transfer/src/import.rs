@@ -2,6 +2,8 @@
 
 mod dates;
 mod follow;
+mod late_blobs;
+mod live;
 mod manifest;
 mod reconnect;
 mod resume;
@@ -40,6 +42,11 @@ pub struct ImportOptions {
     /// Import blob records whose files are missing. Opening such a blob fails.
     #[arg(long)]
     pub allow_missing_blobs: bool,
+
+    /// Import no transactions, but add the blobs that an earlier import of the file lacked or got
+    /// incomplete. The database may be in use.
+    #[arg(long, conflicts_with_all = ["follow", "keep_open"])]
+    pub add_blobs: bool,
 
     /// Import records that are not valid pickles. They can make garbage collection fail.
     #[arg(long)]
@@ -107,7 +114,11 @@ impl Import {
         let mut source = Source::open(options)?;
         let total_bytes = source.check(options.quiet)?;
         // The summary repeats this, but by then only a new database can undo it.
-        if let Some(warning) = source.date_warning() {
+        for warning in source
+            .date_warning()
+            .into_iter()
+            .chain(source.live_missing())
+        {
             follow::report(&format!("warning, before anything is written: {warning}"));
         }
         Ok(Self {
@@ -140,6 +151,9 @@ impl Import {
         }
         client.set_timeout(TRANSFER_TIMEOUT);
         let remote = Remote::describe(client).await?;
+        if self.options.add_blobs {
+            return late_blobs::add(&mut self.source, client, &remote).await;
+        }
         if !self.is_complete(client).await? {
             self.copy(client, &remote).await?;
         }
@@ -309,16 +323,17 @@ impl Import {
         self.manifest.add_record(record, tid);
         match (self.source.blob(record)?, &record.data) {
             (Blob::File(path, _), Some(data)) => {
-                let content = File::open(&path).at(&path)?;
+                let mut content = crc32c::Crc32cReader::new(File::open(&path).at(&path)?);
                 let size = match client
-                    .store_blob(id, (record.oid, tid, data), content)
+                    .store_blob(id, (record.oid, tid, data), &mut content)
                     .await
                 {
                     Err(ClientError::Blob(cause)) => return Err(cause).at(&path),
                     size => size?,
                 };
                 self.summary.add_blob(size);
-                self.manifest.add_blob(record.oid, tid, size);
+                self.manifest
+                    .add_blob(record.oid, tid, size, content.crc32c());
                 self.blob_bytes += size;
             }
             (Blob::Missing(path), _) => self.source.tolerate_missing(path)?,

@@ -3,6 +3,7 @@
 
 use std::io::{self, Write};
 
+use crc32c::Crc32cWriter;
 use standby_core::texts::zeo::{POS_KEY_ERROR, STORAGE_ERROR, TYPE_ERROR};
 use standby_zeo_protocol::{Oid, Tid, Value};
 
@@ -119,6 +120,17 @@ impl Remote {
         revisions: Vec<(Oid, Tid)>,
         read: bool,
     ) -> Result<Vec<BlobState>, ClientError> {
+        let found = self.blobs_with_checksums(client, revisions, read).await?;
+        Ok(found.into_iter().map(|(state, _)| state).collect())
+    }
+
+    /// Like [`Remote::blobs`], with the CRC-32C of each blob. Nodes from 0.2.0 to 0.6.0 give none.
+    pub(crate) async fn blobs_with_checksums(
+        &self,
+        client: &mut Client,
+        revisions: Vec<(Oid, Tid)>,
+        read: bool,
+    ) -> Result<Vec<(BlobState, Option<u32>)>, ClientError> {
         let mut states = Vec::new();
         if !self.is_extended() {
             for revision in revisions {
@@ -126,30 +138,38 @@ impl Remote {
             }
             return Ok(states);
         }
-        let request = |(oid, tid)| client.request("check_blob", (oid, tid, read));
+        let request = |(oid, tid)| client.request("check_blob", (oid, tid, read, true));
         let requests: Vec<_> = revisions.into_iter().map(request).collect();
         for request in requests {
             states.push(match client.reply(request).await {
-                Ok(Value::None) => BlobState::Absent,
-                Ok(size) => BlobState::Present(parse(&size, Value::as_u64)?),
-                Err(error) if error.is(POS_KEY_ERROR) => BlobState::Removed,
-                Err(error) => BlobState::Damaged(damage(error)?),
+                Ok(Value::None) => (BlobState::Absent, None),
+                Ok(reply) => parse(&reply, |reply| match reply.as_slice() {
+                    Some([size, checksum]) => {
+                        let checksum = u32::try_from(checksum.as_u64()?).ok();
+                        Some((BlobState::Present(size.as_u64()?), checksum))
+                    }
+                    _ => Some((BlobState::Present(reply.as_u64()?), None)),
+                })?,
+                Err(error) if error.is(POS_KEY_ERROR) => (BlobState::Removed, None),
+                Err(error) => (BlobState::Damaged(damage(error)?), None),
             });
         }
         Ok(states)
     }
 
-    async fn probe(
+    /// Downloads a blob to find its state and its checksum.
+    pub(crate) async fn probe(
         &self,
         client: &mut Client,
         revision: (Oid, Tid),
-    ) -> Result<BlobState, ClientError> {
-        match self.download(client, revision, io::sink()).await? {
+    ) -> Result<(BlobState, Option<u32>), ClientError> {
+        let mut content = Crc32cWriter::new(io::sink());
+        match self.download(client, revision, &mut content).await? {
             BlobState::Absent => match client.call("loadSerial", revision).await {
-                Err(error) if error.is(POS_KEY_ERROR) => Ok(BlobState::Removed),
-                loaded => loaded.map(|_| BlobState::Absent),
+                Err(error) if error.is(POS_KEY_ERROR) => Ok((BlobState::Removed, None)),
+                loaded => loaded.map(|_| (BlobState::Absent, None)),
             },
-            state => Ok(state),
+            state => Ok((state, Some(content.crc32c()))),
         }
     }
 }

@@ -141,6 +141,31 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["epoch".into()]))]
     #[schemars(length(max = 10))]
     pub failovers: Vec<FailoverStatus>,
+
+    /// How much of the log is known to be committed. A restarted node with a shorter log was rolled
+    /// back, and its promotion needs a data-loss approval.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub committed: Option<Box<CommittedStatus>>,
+}
+
+/// A lower bound of the commit index.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct CommittedStatus {
+    /// The UID of this resource. A status that was copied from another resource does not count.
+    #[schemars(length(max = 64))]
+    pub uid: String,
+
+    /// The ID of the cluster whose log this is.
+    #[schemars(length(max = 253))]
+    pub cluster_id: String,
+
+    /// The epoch in which a node reported the index.
+    pub epoch: i64,
+
+    /// The highest commit index that a node has reported.
+    pub index: i64,
 }
 
 /// The state of one node.

@@ -158,12 +158,10 @@ impl Planner<'_> {
         let situation = self.situation;
         let wants_single_copy =
             sync_standby::primary_suffices(observation, view) && targets.is_empty();
-        // With a hung disk the primary could acknowledge nothing, and the absent standby could no
-        // longer take over from it.
         let may_go_alone = observation.cluster.may_go_alone
             && !view.alone
             && (situation.standby_missing || wants_single_copy)
-            && !disk::is_hung(observation, primary);
+            && self.has_working_disk(primary);
         if !may_go_alone {
             return;
         }
@@ -175,6 +173,19 @@ impl Planner<'_> {
         ) {
             self.go_alone(view, "no other node is in sync yet");
         }
+    }
+
+    /// With a hung disk the primary could acknowledge nothing alone, and the absent standby could no
+    /// longer take over from it. A hang is reported only after a while, so a primary with waiting writes
+    /// must have synced one that the standby has not acknowledged.
+    fn has_working_disk(&mut self, primary: &NodeReport) -> bool {
+        let has_synced = primary.durable > primary.commit || primary.durable >= primary.last.index;
+        let missing = self.ctx.tracker.timers.standby_missing;
+        !disk::is_hung(self.ctx.observation, primary)
+            && primary.syncing == standby_core::Micros(0)
+            && (has_synced
+                || !self.situation.standby_missing
+                || self.wait_for_timer(missing, limits::ALONE_AFTER_MS))
     }
 
     fn go_alone(&mut self, view: &View, cause: &str) {

@@ -98,6 +98,9 @@ impl Planner<'_> {
             let message = format!("{name}: {problem}; its pod stays because {why}");
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
+        if self.lost_volume_may_return(name, facts) {
+            return;
+        }
         let may_discard_volumes = situation.keep_all_volumes.is_none();
         if pvc.lost && !pvc.deleting && may_discard_volumes {
             let why = "its volume is lost, and other nodes have every acknowledged write";
@@ -120,6 +123,33 @@ impl Planner<'_> {
             let why = format!("{problem}, and the pod still uses it");
             self.plan.act(Action::delete_pod(name, pod), why);
         }
+    }
+
+    /// Whether to wait for a `Lost` PVC. Some drivers recreate a `PersistentVolume` in order to change
+    /// it, and its PVC is `Lost` in between.
+    pub(super) fn lost_volume_may_return(&mut self, name: &str, facts: &NodeFacts) -> bool {
+        let Some(pvc) = facts.pvc.as_ref().filter(|pvc| pvc.lost && !pvc.deleting) else {
+            return false;
+        };
+        let now = self.ctx.now;
+        let since = self
+            .ctx
+            .tracker
+            .lost_pvcs
+            .get(&pvc.uid)
+            .copied()
+            .unwrap_or(now);
+        let elapsed = now.since(since).max(facts.host_downtime(now));
+        let has_waited = self
+            .plan
+            .wait_for(elapsed, self.ctx.observation.cluster.replace_after);
+        if !has_waited {
+            let message = format!(
+                "{name}: the volume is lost; it is replaced unless it returns within failover.replaceAfterMs"
+            );
+            self.plan.emit(EventReason::VolumeTerminating, message);
+        }
+        !has_waited
     }
 
     /// Handles a node that refuses its volume. Another cluster's volume is never deleted, because

@@ -156,6 +156,7 @@ impl Reconciler {
             self.status.clone_from(&resource.status);
             if let Some(status) = &self.status {
                 self.tracker.restore_from_status(status, moment);
+                self.tracker.restore_committed(status, uid);
             }
             let rollout = self
                 .status
@@ -226,6 +227,7 @@ impl Reconciler {
             self.status.as_ref(),
             moment,
         );
+        updated.committed = self.tracker.committed_status(&round.observation, &self.uid);
         self.report_rollout(round, &mut updated, moment.wall);
         self.status = Some(updated.clone());
         updated

@@ -65,10 +65,12 @@ impl State {
     }
 }
 
-/// Builds all five conditions. `healthy` is the number of wanted nodes that are healthy.
+/// Builds all five conditions. `healthy` is the number of wanted nodes that are healthy, and `cause`
+/// is a suffix that says what is wrong with another.
 pub(super) fn conditions(
     inputs: Inputs<'_>,
     healthy: usize,
+    cause: &str,
     spec_error: Option<&str>,
 ) -> Vec<Condition> {
     let Inputs {
@@ -79,7 +81,7 @@ pub(super) fn conditions(
     let safe = safe(observation, plan);
     let ready = match plan.own_group().filter(|_| plan.phase == Phase::Replica) {
         Some(own) => replica_ready(own, healthy),
-        None => ready(observation, &available, &safe, healthy),
+        None => ready(observation, &available, &safe, healthy, cause),
     };
     let ready = ready_with_refusals(inputs, ready);
     let mismatch = mismatches(observation).next();
@@ -364,16 +366,22 @@ pub(super) fn standby_shortfall(observation: &Observation) -> Option<String> {
 }
 
 /// `Ready`: every node is healthy, and the cluster is available and as safe as its spec allows.
-fn ready(observation: &Observation, available: &State, safe: &State, healthy: usize) -> State {
+fn ready(
+    observation: &Observation,
+    available: &State,
+    safe: &State,
+    healthy: usize,
+    cause: &str,
+) -> State {
     let wanted = observation.cluster.wanted.len();
     if !available.is_true() {
         return available.clone();
     }
     // A single-node cluster can never be safe, and neither can a trial on one host.
     if wanted > 1 && !safe.is_true() && safe.reason != Reason::SingleHost.as_str() {
-        return Status::False.because(&safe.reason, &safe.message);
+        return Status::False.because(&safe.reason, format!("{}{cause}", safe.message));
     }
-    let message = format!("{healthy} of {wanted} nodes are healthy");
+    let message = format!("{healthy} of {wanted} nodes are healthy{cause}");
     if let Some(shortfall) = standby_shortfall(observation) {
         Status::False.because(
             HealthReason::TooFewStandbys,

@@ -82,7 +82,12 @@ pub fn status(
         .flat_map(|view| &view.synchronous)
         .map(|node| node.name.clone())
         .collect();
-    let mut conditions = conditions::conditions(inputs, healthy, spec_error);
+    let first_unhealthy = nodes
+        .iter()
+        .find(|row| unhealthy.contains(&row.name.as_str()));
+    let cause = first_unhealthy.map(|row| format!("; {}: {}", row.name, row.reason));
+    let mut conditions =
+        conditions::conditions(inputs, healthy, &cause.unwrap_or_default(), spec_error);
     conditions.extend(groups::condition(inputs));
     conditions.extend(conditions::site_condition(inputs));
     conditions.extend(routes::conditions(inputs));

@@ -105,6 +105,10 @@ fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'s
     let Some(report) = facts.live() else {
         // Why the container is not running is more useful than the resulting connection error.
         return Err(match &facts.stream {
+            _ if pod.container.exited && !pod.container.termination_message.is_empty() => format!(
+                "its container has terminated ({}): {}",
+                pod.container.exit_reason, pod.container.termination_message
+            ),
             Stream::Lost(_) if pod.container.exited => {
                 format!(
                     "its container has terminated ({})",

@@ -31,6 +31,7 @@ pub fn differs(one: &StandbyClusterStatus, other: &StandbyClusterStatus) -> bool
 
 fn without_progress(status: &StandbyClusterStatus) -> StandbyClusterStatus {
     let mut status = status.clone();
+    status.committed = None;
     for row in &mut status.nodes {
         row.applied_index = None;
         row.commit_index = None;

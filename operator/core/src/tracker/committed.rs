@@ -1,8 +1,12 @@
 //! Tracks the highest reported commit index in order to detect rolled-back volumes (V11).
+//!
+//! The outage that rolls a volume back often restarts the operator too, so the index is also kept in
+//! the status. A stale index is still a lower bound, unless a data loss was approved since.
 
 use std::collections::BTreeMap;
 
-use standby_core::{Epoch, Index, Micros, NodeId, View};
+use standby_api::v1alpha1::CommittedStatus;
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, View};
 
 use crate::model::{NodeReport, Observation};
 
@@ -26,15 +30,64 @@ impl Watermark {
     }
 }
 
+/// A commit index from the status.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Inherited {
+    cluster_id: String,
+    epoch: Epoch,
+    index: Index,
+}
+
 /// The commit watermark, and the processes whose logs are known to reach it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Committed {
     watermark: Option<Watermark>,
+    /// What an earlier operator knew, until a primary is seen serving.
+    inherited: Option<Inherited>,
     /// For each complete node, the run of its process that was seen with every committed entry.
     intact_runs: BTreeMap<NodeId, String>,
 }
 
 impl Committed {
+    /// Takes over the index that an earlier operator has stored for the resource `uid`. A restored
+    /// resource has another UID, and its volumes may rightly be older than its status.
+    pub(crate) fn restore(&mut self, stored: Option<&CommittedStatus>, uid: &str) {
+        self.inherited = stored
+            .filter(|stored| stored.uid == uid)
+            .and_then(|stored| {
+                Some(Inherited {
+                    cluster_id: stored.cluster_id.clone(),
+                    epoch: Epoch(stored.epoch.try_into().ok()?),
+                    index: Index(stored.index.try_into().ok()?),
+                })
+            });
+    }
+
+    /// What to store for the next operator.
+    pub(crate) fn to_status(
+        &self,
+        cluster_id: &ClusterId,
+        uid: &str,
+    ) -> Option<Box<CommittedStatus>> {
+        let inherited = self
+            .inherited_for(cluster_id)
+            .map(|known| (known.index, known.epoch));
+        let (index, epoch) =
+            inherited.max(self.watermark.map(|known| (known.index, known.epoch)))?;
+        let mut status = CommittedStatus::default();
+        uid.clone_into(&mut status.uid);
+        status.cluster_id = cluster_id.to_string();
+        status.epoch = epoch.0.try_into().ok()?;
+        status.index = index.0.try_into().ok()?;
+        Some(Box::new(status))
+    }
+
+    fn inherited_for(&self, cluster_id: &ClusterId) -> Option<&Inherited> {
+        self.inherited
+            .as_ref()
+            .filter(|known| known.cluster_id == cluster_id.to_string())
+    }
+
     /// Advances the watermark from the report of a node that has adopted `view`.
     pub(super) fn observe_report(
         &mut self,
@@ -46,6 +99,9 @@ impl Committed {
             && !replica_commit_is_current(observation, view, report)
         {
             return;
+        }
+        if report.serving {
+            self.inherited = None;
         }
         let known = self.watermark.unwrap_or_default();
         let served = if report.serving { view.epoch } else { Epoch(0) };
@@ -85,6 +141,7 @@ impl Committed {
     /// Drops the watermark if `is_discarded` holds for the epoch in which it was reported.
     pub(super) fn forget_if(&mut self, is_discarded: impl Fn(Epoch) -> bool) {
         self.watermark = self.watermark.filter(|known| !is_discarded(known.epoch));
+        self.inherited.take_if(|known| is_discarded(known.epoch));
     }
 
     /// Whether the reporting process was seen with every committed entry and has not restarted
@@ -97,6 +154,21 @@ impl Committed {
     /// rolled back (V11). Only a report that arrived after the watermark, from a run not marked
     /// intact, is evidence of that.
     pub(crate) fn missing_from(&self, view: &View, report: &NodeReport) -> Option<Index> {
+        self.watermark_missing_from(view, report)
+            .max(self.inherited_missing_from(view, report))
+    }
+
+    /// The time of an inherited index is unknown, so it counts only against a log that no primary has
+    /// checked. A log with entries of a later epoch may belong to a new history.
+    fn inherited_missing_from(&self, view: &View, report: &NodeReport) -> Option<Index> {
+        let known = self.inherited_for(&view.cluster_id)?;
+        let is_evidence = view.complete.contains(&report.node)
+            && report.log_may_be_truncated(view)
+            && (report.last.epoch..=view.epoch).contains(&known.epoch);
+        (is_evidence && report.last.index < known.index).then_some(known.index)
+    }
+
+    fn watermark_missing_from(&self, view: &View, report: &NodeReport) -> Option<Index> {
         let watermark = self.watermark?;
         let is_evidence = view.complete.contains(&report.node)
             && report.at >= watermark.reported_at

@@ -18,7 +18,7 @@ mod volume_sizes;
 use std::collections::BTreeMap;
 
 use standby_api::reasons::{Fault, Phase};
-use standby_api::v1alpha1::{FailoverStatus, StandbyClusterStatus};
+use standby_api::v1alpha1::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;
@@ -89,6 +89,8 @@ pub struct Tracker {
     pub(crate) catching_up: BTreeMap<String, Contact>,
     /// The node that a rolling update is waiting for.
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
+    /// Since when each PVC has been `Lost`, by its UID.
+    pub(crate) lost_pvcs: BTreeMap<String, Micros>,
     pub(crate) bypassed_hosts: BypassedHosts,
     pub(crate) committed: Committed,
     pub(crate) forwarders: Forwarders,
@@ -110,6 +112,7 @@ impl Tracker {
         self.refusals
             .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);
+        self.observe_lost_pvcs(observation, now);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {
@@ -164,6 +167,37 @@ impl Tracker {
         for row in &status.failovers {
             self.restore_failover(row, moment);
         }
+    }
+
+    /// Restores the lower bound of the commit index from the status of the resource `uid`.
+    pub fn restore_committed(&mut self, status: &StandbyClusterStatus, uid: &str) {
+        self.committed.restore(status.committed.as_deref(), uid);
+    }
+
+    /// What [`Tracker::restore_committed`] needs.
+    #[must_use]
+    pub fn committed_status(
+        &self,
+        observation: &Observation,
+        uid: &str,
+    ) -> Option<Box<CommittedStatus>> {
+        let cluster_id = self
+            .highest_view
+            .as_ref()
+            .map_or(&observation.cluster.id, |view| &view.cluster_id);
+        self.committed.to_status(cluster_id, uid)
+    }
+
+    /// Notes since when each PVC has been `Lost`.
+    fn observe_lost_pvcs(&mut self, observation: &Observation, now: Micros) {
+        let pvcs = observation
+            .all_nodes()
+            .filter_map(|(_, facts)| facts.pvc.as_ref());
+        let since = |uid| self.lost_pvcs.get(uid).copied().unwrap_or(now);
+        self.lost_pvcs = pvcs
+            .filter(|pvc| pvc.lost)
+            .map(|pvc| (pvc.uid.clone(), since(&pvc.uid)))
+            .collect();
     }
 
     /// Adds a failover that another operator recorded to the history.

@@ -114,6 +114,13 @@ fn hung_primary_does_not_become_the_only_complete_node() {
     observation.report_of(1).peers.clear();
     let plan = observation.first_plan(NOW);
     assert!(plan.view_to_record().expect("a view").0.alone);
-    observation.report_of(1).syncing = observation.cluster.stuck_write_timeout;
+    // The hang is too short to be reported, but a write waits for its sync.
+    let report = observation.report_of(1);
+    report.last.index = report.durable.next();
+    assert_eq!(observation.first_plan(NOW).view_to_record(), None);
+    let report = observation.report_of(1);
+    report.durable = report.last.index;
+    assert!(observation.first_plan(NOW).view_to_record().is_some());
+    observation.report_of(1).syncing = standby_core::Micros::from_millis(1_000);
     assert_eq!(observation.first_plan(NOW).view_to_record(), None);
 }

@@ -2,6 +2,7 @@
 
 use standby_api::names;
 use standby_api::reasons::Phase;
+use standby_api::v1alpha1::{CommittedStatus, StandbyClusterStatus};
 use standby_core::{Index, Micros};
 use standby_operator_core::model::{LinkState, NodeRole, Observation, Precondition, Recorded};
 use standby_operator_core::plan::plan;
@@ -358,4 +359,44 @@ fn v11_pause_does_not_consume_the_wait_for_a_longer_log() {
         tracker.observe(&observation, now);
         assert_eq!(plan(&observation, &mut tracker, now).phase, Phase::Starting);
     }
+}
+
+/// Whether a new operator, with the status of an earlier one, promotes the rolled-back primary once
+/// it has waited in vain for the other nodes.
+fn promotes_with_status(uid: &str, edit: impl Fn(&mut Observation, &mut CommittedStatus)) -> bool {
+    let healthy = observed(Some(healthy_view()));
+    let mut earlier = Tracker::default();
+    earlier.observe(&healthy, NOW);
+    let mut committed = earlier.committed_status(&healthy, "uid").expect("an index");
+    let mut observation = restarted_with_short_log();
+    observation.report_of(1).log_unconfirmed = true;
+    observation.lose(2);
+    observation.lose(3);
+    edit(&mut observation, &mut committed);
+    let mut status = StandbyClusterStatus::default();
+    status.committed = Some(committed);
+    let mut tracker = Tracker::default();
+    tracker.restore_committed(&status, uid);
+    (0..5).any(|minutes| {
+        let now = NOW.plus(Micros::from_millis(minutes * 60_000));
+        observation.report_of(1).at = now;
+        tracker.observe(&observation, now);
+        plan(&observation, &mut tracker, now)
+            .view_to_record()
+            .is_some()
+    })
+}
+
+#[test]
+fn v11_commit_index_of_the_status_blocks_only_a_rolled_back_log_of_the_same_history() {
+    assert!(!promotes_with_status("uid", |_, _| {}));
+    assert!(promotes_with_status("uid", |_, stored| stored.index = 5));
+    assert!(promotes_with_status("restored or adopted", |_, _| {}));
+    assert!(promotes_with_status("uid", |_, stored| stored
+        .cluster_id
+        .push('2')));
+    // An approved loss begins a later epoch, in which the log may be shorter.
+    assert!(promotes_with_status("uid", |observation, stored| {
+        stored.epoch = i64::try_from(observation.report_of(1).last.epoch.0).unwrap() - 1;
+    }));
 }

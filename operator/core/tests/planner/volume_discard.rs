@@ -243,3 +243,18 @@ fn v11_surplus_node_ahead_of_the_primary_is_kept_when_unreachable() {
     let plan = plan(&observation, &mut Tracker::default(), NOW);
     assert_eq!(deletes(&plan), 1, "{plan}");
 }
+
+#[test]
+fn pvc_is_deleted_only_once_it_has_been_lost_without_a_break() {
+    let mut observation = crate::support::observed(Some(healthy_view()));
+    let wait = observation.cluster.replace_after;
+    let mut tracker = Tracker::default();
+    let mut now = NOW;
+    for (is_lost, is_deleted) in [(true, false), (false, false), (true, false), (true, true)] {
+        observation.pvc_of(3).lost = is_lost;
+        tracker.observe(&observation, now);
+        let planned = plan(&observation, &mut tracker, now);
+        assert_eq!(discarded(&planned) == ["db-3"], is_deleted, "{planned}");
+        now = now.plus(wait);
+    }
+}

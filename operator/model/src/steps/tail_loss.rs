@@ -57,13 +57,18 @@ pub(super) fn handshake(state: &State, id: Id, other: Id, out: &mut Successors) 
 }
 
 /// A node with an unconfirmed log may be promoted only if no complete node has a longer one. The
-/// real operator waits a minute for their reports; the model waits forever.
+/// operator waits a minute for their reports, and then goes by the commit index in the status. The
+/// model takes that step if the index is final and has reached the status.
 pub(super) fn may_lead(state: &State, view: PackedView, id: Id, out: &Successors) -> bool {
     let end = |id: Id| {
         let log = state.node(id).log;
         (log.last_epoch(), log.len())
     };
+    let is_final = state.present().all(|other| !state.node(other).leads);
+    let stale_by = u8::from(out.has(Mutant::StatusIndexStale));
+    let reaches_status = state.node(id).log.len() + stale_by >= state.committed.len();
     !state.node(id).unconfirmed
+        || (is_final && reaches_status)
         || out.has(Mutant::ShorterLogPromoted)
         || view.complete().iter().all(|other| end(other) <= end(id))
 }

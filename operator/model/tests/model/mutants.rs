@@ -25,6 +25,7 @@ fn is_expected(mutant: Mutant, violation: Violation) -> bool {
         | Mutant::CompleteNodeUnchecked
         | Mutant::ReportedNodeUnchecked
         | Mutant::ShorterLogPromoted
+        | Mutant::StatusIndexStale
         | Mutant::RunIgnored => matches!(violation, Violation::CompleteNodeBehind(..)),
         Mutant::AdoptLowerEpoch
         | Mutant::AdoptBeforeStored

@@ -123,6 +123,9 @@ pub struct Api {
     pub losses: Losses,
     /// `status.replicaGroups`, the only part of the status that is stored.
     pub group_status: Vec<GroupStatus>,
+    /// The status's commit index.
+    pub committed_status: Option<Box<standby_api::v1alpha1::CommittedStatus>>,
+    pub committed_written_at: crate::time::Time,
     /// The operator has removed its finalizer from the cluster.
     pub released: bool,
     /// A backup of the store.
@@ -208,6 +211,8 @@ impl Api {
             superseded_views: Vec::new(),
             losses: Losses::new(),
             group_status: Vec::new(),
+            committed_status: None,
+            committed_written_at: 0,
             released: false,
             backup: None,
             calls: BTreeMap::new(),

@@ -33,7 +33,7 @@ use crate::world::World;
 /// Time from the end of a pass until the actor checks whether another one is due.
 const PASS_GAP: Time = 50;
 /// Maximum interval between writes of the groups' status.
-const GROUP_STATUS_INTERVAL: Time = 10 * SECOND;
+const STATUS_INTERVAL: Time = 10 * SECOND;
 
 /// An operator's state for the cluster.
 #[derive(Debug, Default)]
@@ -123,6 +123,7 @@ impl Actor {
         &mut self,
         resource: Rc<StandbyCluster>,
         groups: &[GroupStatus],
+        committed: Option<&standby_api::v1alpha1::CommittedStatus>,
         moment: Moment,
     ) {
         let known = self.resource.as_ref();
@@ -141,9 +142,10 @@ impl Actor {
             name_conflict: &|_| None,
         };
         let mut with_status = (*resource).clone();
-        with_status.status = (!groups.is_empty()).then(|| {
+        with_status.status = (!groups.is_empty() || committed.is_some()).then(|| {
             let mut status = StandbyClusterStatus::default();
             status.replica_groups = groups.to_vec();
+            status.committed = committed.cloned().map(Box::new);
             status
         });
         self.reconciler
@@ -251,7 +253,12 @@ impl<W: Workload> World<W> {
         let (Some(actor), Some(resource)) = (&mut operator.actor, resource) else {
             return;
         };
-        actor.load_spec(resource, &self.api.group_status, moment);
+        actor.load_spec(
+            resource,
+            &self.api.group_status,
+            self.api.committed_status.as_deref(),
+            moment,
+        );
         actor.in_pass = true;
         let streams = actor.streams.values();
         let reports = streams.filter_map(|stream| stream.link.report());
@@ -343,15 +350,15 @@ impl<W: Workload> World<W> {
         let previous = previous.map(|(phase, _)| phase);
         self.report.coverage.record(previous, plan.phase);
         invariants::partitioned_group_serves::check(self, round);
-        self.write_group_status(which, round);
+        self.write_status(which, round);
         if unchanged.is_none() {
             self.note(|| format!("operator {which}: {}: {}", plan.phase, plan.why));
             self.on_phase_entered(plan.phase);
         }
     }
 
-    /// Stores the groups' status, from which the next leader learns which members were serving.
-    fn write_group_status(&mut self, which: usize, round: &Round) {
+    /// Stores what the next leader needs of the status: the serving members and the commit index.
+    fn write_status(&mut self, which: usize, round: &Round) {
         let planned = round.plan.groups.iter().flat_map(|group| &group.members);
         let stored = self.api.group_status.iter().flat_map(|group| &group.nodes);
         let changed = planned
@@ -365,11 +372,18 @@ impl<W: Workload> World<W> {
         let Some(actor) = self.actor(which).filter(|_| reachable) else {
             return;
         };
+        let reconciler = &actor.reconciler;
+        let committed = reconciler
+            .tracker()
+            .committed_status(&round.observation, reconciler.uid());
         let is_due =
-            !round.plan.groups.is_empty() && now >= actor.status_written_at + GROUP_STATUS_INTERVAL;
+            !round.plan.groups.is_empty() && now >= actor.status_written_at + STATUS_INTERVAL;
         if changed || is_due {
             actor.status_written_at = now;
             self.api.group_status = actor.status().expect("a plan exists").replica_groups;
+        }
+        if now >= self.api.committed_written_at + STATUS_INTERVAL {
+            (self.api.committed_status, self.api.committed_written_at) = (committed, now);
         }
     }
 

@@ -38,6 +38,8 @@ pub enum Scenario {
     /// The primary's volume is rolled back, and a new leader takes over that can reach no other
     /// node (V6, V11).
     PrimaryRollback,
+    /// The same, after the status has received a later commit index.
+    RollbackBelowStatus,
     /// A late write from a former leader empties the read-write `EndpointSlice`.
     OverwrittenEndpoint,
     /// Only a lagging replica's volume survives, and its promotion loses acknowledged writes. It
@@ -81,7 +83,10 @@ impl Scenario {
             (Self::ForceDeletedPrimary, Some(roles), _) => force_deleted_primary::run(world, roles),
             (Self::OverwrittenEndpoint, Some(_), _) => overwritten_endpoint::run(world),
             (Self::LostWrites, Some(roles), _) => lost_writes::run(world, roles),
-            (Self::PrimaryRollback, Some(roles), _) => primary_rollback::run(world, roles),
+            (Self::PrimaryRollback, Some(roles), _) => primary_rollback::run(world, roles, false),
+            (Self::RollbackBelowStatus, Some(roles), _) => {
+                primary_rollback::run(world, roles, true)
+            }
             (Self::GroupPartition, _, Some(group)) => group_partition::run(world, group),
             (Self::HomeZoneFailure, _, Some(group)) => home_zone_failure::run(world, group),
             (Self::PullerFailure, _, Some(group)) => puller_failure::run(world, group),

@@ -1,13 +1,15 @@
 //! The primary's volume is rolled back and the node is promoted again, because the new leader has
 //! no history and no other node reports within its grace period. Then the standby resumes. It must
 //! refuse to truncate committed entries, report that, and be promoted (V6, V11).
+//!
+//! If the status has a later commit index, the rolled-back node must not be promoted at all.
 
 use super::{Roles, until};
 use crate::time::SECOND;
 use crate::workload::Workload;
 use crate::world::World;
 
-pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
+pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles, has_status: bool) {
     let Some(process) = world.proc(roles.primary) else {
         return;
     };
@@ -15,6 +17,18 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
     let old = process.node.clone();
     let copy = world.volumes[volume].durable.clone();
     world.run_until(world.now + 3 * SECOND);
+    let kept = copy.log.last().index.0;
+    if has_status {
+        let is_recorded = until(world, 60 * SECOND, |world| {
+            let stored = world.api.committed_status.as_ref();
+            stored.is_some_and(|stored| stored.index.unsigned_abs() > kept)
+        });
+        if !is_recorded {
+            return;
+        }
+    } else {
+        world.api.committed_status = None;
+    }
     // Only the standby's commit index reveals the rollback. With `Available` durability the primary
     // would continue alone instead.
     let standby_is_ahead = world
@@ -44,6 +58,10 @@ pub(super) fn run(world: &mut World<impl Workload>, roles: &Roles) {
                 && primary_proc.replica.epoch() == view.epoch
         })
     });
+    assert!(
+        !(has_status && leads_again),
+        "a node below the commit index of the status was promoted"
+    );
     if !leads_again {
         return;
     }

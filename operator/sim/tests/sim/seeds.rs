@@ -224,6 +224,7 @@ fn test_only_scenarios_keep_all_invariants() -> Result<(), Failure> {
         Scenario::ForceDeletedPrimary,
         Scenario::OverwrittenEndpoint,
         Scenario::PrimaryRollback,
+        Scenario::RollbackBelowStatus,
     ];
     for scenario in scenarios {
         let options = RunOptions {

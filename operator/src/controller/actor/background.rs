@@ -41,6 +41,8 @@ pub(super) struct Written {
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
     overdue: OverdueStatus,
+    /// The UIDs of the pods whose volumes were examined after their start.
+    started: Vec<String>,
     /// The objects whose adoption was last attempted, and when.
     adoption: Option<(Vec<Orphan>, Micros)>,
 }
@@ -149,6 +151,9 @@ impl Actor {
         let background = self.reconciler.background();
         background.finish(done.failed.is_none(), done.actions, now);
         self.volumes.extend(done.volumes);
+        if let Some(started) = done.started {
+            self.written.started = started;
+        }
 
         let written = &mut self.written;
         if !done.orphans.is_empty() {
@@ -220,6 +225,14 @@ impl Actor {
         let orphans = may_apply.then(|| observe::orphans(&self.context, &self.key, &cluster));
         let budget = Budget(plan.min_available);
         let budget_due = objects_due || written.budget != Some(budget);
+        let pods = observation
+            .all_nodes()
+            .filter_map(|(_, facts)| facts.pod.as_ref());
+        let started = pods
+            .filter(|pod| pod.container.has_started())
+            .map(|pod| pod.uid.clone());
+        let started: Vec<_> = started.collect();
+        let has_new_pod = may_apply && started.iter().any(|uid| !written.started.contains(uid));
         Work {
             cluster,
             tls: self.tls.borrow().clone(),
@@ -229,7 +242,8 @@ impl Actor {
             slices: (may_apply && !slices.changed.is_empty()).then_some(slices),
             budget: (may_apply && budget_due).then_some(budget),
             orphans: written.adoptions_due(orphans.unwrap_or_default(), now),
-            volumes: self.volumes_to_look_up(observation),
+            started: has_new_pod.then_some(started),
+            volumes: self.volumes_to_look_up(observation, has_new_pod),
             classes: self.classes_to_look_up(observation, may_apply && objects_due),
             status: written.status_is_due(&status, plan, now).then_some(status),
             status_superseded: written.overdue.superseded.clone(),
@@ -266,8 +280,9 @@ impl Actor {
     }
 
     /// Volumes whose node affinity is unknown but now matters, because their host is down or cordoned or their pod
-    /// is unscheduled or does not start.
-    fn volumes_to_look_up(&self, observation: &Observation) -> Vec<String> {
+    /// is unscheduled or does not start. Longhorn adds an affinity only when it attaches a volume, so with
+    /// `has_new_pod`, those that had none are read again.
+    fn volumes_to_look_up(&self, observation: &Observation, has_new_pod: bool) -> Vec<String> {
         let now = self.context.clock.now();
         let is_long = |since| now.since(since) >= Micros::from_millis(SANDBOX_LOOKUP_AFTER_MS);
         let may_move = |_: &str, facts: &NodeFacts| {
@@ -281,10 +296,18 @@ impl Actor {
                     .and_then(|pod| pod.sandbox_pending_since)
                     .is_some_and(is_long)
         };
-        self.pvcs_where(observation, may_move)
-            .iter()
-            .filter_map(|pvc| pvc.spec.as_ref()?.volume_name.clone())
+        let volume_of = |pvc: Arc<PersistentVolumeClaim>| pvc.spec.as_ref()?.volume_name.clone();
+        let needed = self
+            .pvcs_where(observation, may_move)
+            .into_iter()
+            .filter_map(volume_of);
+        let attached = self
+            .pvcs_where(observation, |_, _| has_new_pod)
+            .into_iter()
+            .filter_map(volume_of);
+        needed
             .filter(|volume| !self.volumes.is_known(volume))
+            .chain(attached.filter(|volume| self.volumes.is_movable(volume)))
             .collect()
     }
 

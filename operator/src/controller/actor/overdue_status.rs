@@ -1,8 +1,9 @@
-//! Writes a status ahead of the background work when it is late with a change of roles.
+//! Writes a status ahead of the background work when it is late with a change of roles or health.
 //!
 //! A status normally ends its batch, so that it describes objects that exist. But after the loss of a
 //! zone, and under a new leader, the batches of all clusters can take minutes.
 
+use standby_api::names::{CONDITION_READY, CONDITION_SAFE};
 use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::Micros;
 use tokio_util::sync::CancellationToken;
@@ -12,7 +13,7 @@ use crate::limits::{STATUS_OVERDUE_ATTEMPTS_MAX, STATUS_OVERDUE_MS};
 /// Decides when a status overtakes the batches.
 #[derive(Default)]
 pub(super) struct OverdueStatus {
-    /// Since when the stored status has had other roles, or since the last attempt to correct it.
+    /// Since when the stored status has been outdated, or since the last attempt to correct it.
     outdated_since: Option<Micros>,
     /// The attempts since the stored status was last up to date.
     attempts: u32,
@@ -35,7 +36,9 @@ impl OverdueStatus {
         // A new generation counts as observed only once its objects are applied.
         let is_outdated = stored.observed_generation == current.observed_generation
             && stored.epoch.is_some()
-            && (stored.epoch != current.epoch || stored.failovers != current.failovers);
+            && (stored.epoch != current.epoch
+                || stored.failovers != current.failovers
+                || has_other_health(stored, current));
         if !is_outdated {
             self.attempts = 0;
         }
@@ -55,6 +58,20 @@ impl OverdueStatus {
         self.needs_rewrite = true;
         std::mem::take(&mut self.superseded).cancel();
     }
+}
+
+/// Whether `Ready` or `Safe` has changed between true and false. A new leader's `Unknown` is no news.
+fn has_other_health(stored: &StandbyClusterStatus, current: &StandbyClusterStatus) -> bool {
+    [CONDITION_READY, CONDITION_SAFE].into_iter().any(|kind| {
+        let [before, after] = [stored, current].map(|status| {
+            let found = status
+                .conditions
+                .iter()
+                .find(|condition| condition.type_ == kind);
+            found.map_or("", |condition| condition.status.as_str())
+        });
+        matches!((before, after), ("True", "False") | ("False", "True"))
+    })
 }
 
 #[cfg(test)]

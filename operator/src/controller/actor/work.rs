@@ -46,6 +46,8 @@ pub(super) struct WorkDone {
     pub(super) outcomes: Outcomes,
     /// The objects whose adoption was attempted.
     pub(super) orphans: Vec<Orphan>,
+    /// See [`Work::started`].
+    pub(super) started: Option<Vec<String>>,
 }
 
 impl WorkDone {
@@ -145,6 +147,8 @@ pub(super) struct Work {
     pub(super) budget: Option<Budget>,
     /// Objects to adopt.
     pub(super) orphans: Vec<Orphan>,
+    /// The UIDs of the started pods, if one is new. Their volumes now have their final affinity.
+    pub(super) started: Option<Vec<String>>,
     /// Volumes whose node affinity to look up.
     pub(super) volumes: Vec<String>,
     /// Storage classes to look up.
@@ -162,6 +166,7 @@ impl Work {
             && self.slices.is_none()
             && self.budget.is_none()
             && self.orphans.is_empty()
+            && self.started.is_none()
             && self.volumes.is_empty()
             && self.classes.is_empty()
             && self.status.is_none()
@@ -266,7 +271,14 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         }
     }
     done.orphans.clone_from(&work.orphans);
+    // Applying the objects includes this.
+    if work.started.is_some() && work.objects.is_none() {
+        crate::controller::apply::pods::mark_evictable(context, &work.cluster).await;
+    }
     look_up(context, work, done).await;
+    if done.failed != Some("volumes") {
+        done.started.clone_from(&work.started);
+    }
 }
 
 /// Reads the volumes and storage classes that the planner needs to know.

@@ -12,7 +12,7 @@ pub mod finalizers;
 pub mod groups;
 pub mod objects;
 pub mod pki;
-mod pods;
+pub(super) mod pods;
 pub mod routes;
 pub mod services;
 pub mod status;

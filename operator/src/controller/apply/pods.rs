@@ -6,7 +6,9 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::json;
 use standby_api::names::ANNOTATION_CERTIFICATES_CHANGED;
 use standby_operator_core::resources::backup::Task;
-use standby_operator_core::resources::pod::eviction::{self, ANNOTATION_SAFE_TO_EVICT, Update};
+use standby_operator_core::resources::pod::eviction::{
+    self, ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_SAFE_TO_EVICT, Update,
+};
 use standby_operator_core::resources::pod::{pin_to_volume, pod};
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -218,16 +220,22 @@ fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Optio
     pvc.spec.as_ref()?.volume_name.clone()
 }
 
-/// Tells cluster-autoscaler which pods it may evict. That cannot be done when a pod is created,
-/// because its volume may not exist yet. A failure only keeps a host from being removed, and the
-/// next apply tries again.
-pub(super) async fn mark_evictable(context: &Context, cluster: &ValidatedCluster) {
+/// Tells autoscalers which pods they may evict. That is known only once a pod has started, because its
+/// volume may not exist before, or may get its affinity when it is attached. After a failure, the next
+/// apply tries again.
+pub(in crate::controller) async fn mark_evictable(context: &Context, cluster: &ValidatedCluster) {
     let mut pods = context.caches.pods(&key_of(cluster));
     let backup_pods = Task::ALL.map(|task| task.pod_name(&cluster.name));
     pods.retain(|pod| !backup_pods.contains(&pod.name_any()));
+    pods.retain(|pod| {
+        pod.status
+            .as_ref()
+            .and_then(|status| status.phase.as_deref())
+            != Some("Pending")
+    });
     for pod in pods {
         if let Err(error) = mark(context, cluster, &pod).await {
-            warn!(%error, "cannot set {ANNOTATION_SAFE_TO_EVICT}");
+            warn!(%error, "cannot annotate a pod for autoscalers");
         }
     }
 }
@@ -236,11 +244,26 @@ async fn mark(context: &Context, cluster: &ValidatedCluster, pod: &Pod) -> Resul
     let name = pod.name_any();
     let current = pod.annotations().get(ANNOTATION_SAFE_TO_EVICT);
     let update = eviction::update(cluster, &name, current.map(String::as_str));
-    let value = match (update, volume_of(context, cluster, &name)) {
-        (Some(Update::Remove), _) => None,
-        (Some(Update::FromVolume), Some(volume)) => {
-            Some(can_move(context, volume).await?.to_string())
+    let lacks_protection = eviction::lacks_protection(cluster, &name, pod.annotations());
+    let can_move = match volume_of(context, cluster, &name) {
+        Some(volume) if lacks_protection || update == Some(Update::FromVolume) => {
+            Some(can_move(context, volume).await?)
         }
+        _ => None,
+    };
+    if lacks_protection && can_move == Some(false) {
+        annotate(
+            context,
+            cluster,
+            pod,
+            ANNOTATION_DO_NOT_DISRUPT,
+            Some("true".into()),
+        )
+        .await?;
+    }
+    let value = match (update, can_move) {
+        (Some(Update::Remove), _) => None,
+        (Some(Update::FromVolume), Some(can_move)) => Some(can_move.to_string()),
         _ => return Ok(()),
     };
     annotate(context, cluster, pod, ANNOTATION_SAFE_TO_EVICT, value).await

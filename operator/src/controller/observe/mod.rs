@@ -441,9 +441,17 @@ fn termination_message(log: &str) -> String {
         .or(log.trim_end().lines().next_back())
         .unwrap_or_default();
     let read: Option<Value> = serde_json::from_str(line).ok();
-    let message = read.as_ref().and_then(|line| line["message"].as_str());
-    message
-        .unwrap_or(line)
+    let field = |name| read.as_ref().and_then(|line| line[name].as_str());
+    let parts = [
+        field("message").or(Some(line)),
+        field("what"),
+        field("error"),
+    ];
+    parts
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(": ")
         .chars()
         .take(MESSAGE_CHARS_MAX)
         .collect()

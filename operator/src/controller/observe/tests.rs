@@ -103,6 +103,11 @@ fn last_log_message_is_read_from_the_termination_message() {
     };
     let log = "{\"level\":\"INFO\",\"message\":\"hello\"}\n{\"level\":\"ERROR\",\"message\":\"no disk\"}\n";
     assert_eq!(message(log), "no disk");
+    let fatal = r#"{"message":"fatal error","what":"syncing","error":"Read-only file system"}"#;
+    assert_eq!(
+        message(fatal),
+        "fatal error: syncing: Read-only file system"
+    );
     assert_eq!(message("killed\n"), "killed");
     assert_eq!(message(""), "");
     let error = "error: invalid value 'zeo' for '--interface <INTERFACE>'";

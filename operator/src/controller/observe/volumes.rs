@@ -11,8 +11,8 @@ use standby_operator_core::model::ClusterFacts;
 /// The label used by Kubernetes' built-in local volumes. Its value may differ from the host's name.
 const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// Properties of volumes and storage classes. A volume's affinity is immutable, but the hosts that
-/// match it change.
+/// Properties of volumes and storage classes. A volume's affinity is final once the volume has been
+/// attached, but the hosts that match it change.
 #[derive(Debug, Default)]
 pub struct Volumes {
     /// Each volume's required node affinity, or `None` if it can be used on any host.

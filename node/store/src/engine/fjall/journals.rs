@@ -1,22 +1,21 @@
-//! Detects that opening a database truncated a sealed journal.
+//! Keeps a start from truncating a damaged sealed journal.
 //!
 //! fjall treats any journal data it cannot decode as a torn tail, truncates the file and continues
 //! with the next journal (fjall 3.1, `journal/reader.rs`). A sealed journal was fully synced, so
 //! this is corruption, and it leaves a state that has the newest batch but misses earlier ones.
-//! Before opening, each sealed journal therefore gets a hard link whose name records its length.
-//! The link survives a crash and the journal's removal, so a database that was truncated once never
-//! opens again.
+//! So each sealed journal is verified first. A damaged one stays as it is, for a salvage to read.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use crate::disk::sync_directory;
+use super::batches;
 
 /// Suffix of journals, as in `7.jnl`. The highest number is active and the others are sealed.
 pub(super) const JOURNAL: &str = ".jnl";
 /// Suffix of length links: `7-64012345.sealed` records that journal 7 had 64,012,345 bytes.
+/// Versions up to 0.6.0 leave one behind if they have truncated that journal.
 pub(super) const LENGTH_LINK: &str = ".sealed";
 /// The active journal's sync mark. Version 0.1.0 takes this name for a length link and removes it,
 /// so a rollback leaves no outdated mark.
@@ -28,38 +27,35 @@ pub(super) fn active(dir: &Path) -> io::Result<Option<(u64, PathBuf)>> {
     Ok(numbered(dir, JOURNAL)?.pop())
 }
 
-/// Records the length of each sealed journal. Call before opening the database in `dir`.
-pub(super) fn record_lengths(dir: &Path) -> io::Result<()> {
+/// Fails with [`io::ErrorKind::InvalidData`] if a sealed journal is damaged or was truncated. Call it
+/// before opening the database in `dir`.
+pub(super) fn verify(dir: &Path) -> io::Result<()> {
     let mut sealed = numbered(dir, JOURNAL)?;
     sealed.pop();
-    for (number, journal) in sealed {
-        let name = format!("{number}-{}{LENGTH_LINK}", used_bytes(&journal)?);
-        match fs::hard_link(&journal, dir.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ => sync_directory(dir)?,
+    for (_, journal) in sealed {
+        require_whole(
+            &journal,
+            batches::scan(&journal)?.bytes,
+            used_bytes(&journal)?,
+        )?;
+    }
+    for (expected_bytes, link) in numbered(dir, LENGTH_LINK)? {
+        if !link.ends_with(MARK_FILE) {
+            require_whole(&link, fs::metadata(&link)?.len(), expected_bytes)?;
+            fs::remove_file(&link)?;
         }
     }
     Ok(())
 }
 
-/// Call after opening the database. Fails with [`io::ErrorKind::InvalidData`] if this or an earlier
-/// open truncated a journal.
-pub(super) fn verify(dir: &Path) -> io::Result<()> {
-    for (expected_bytes, link) in numbered(dir, LENGTH_LINK)? {
-        if link.ends_with(MARK_FILE) {
-            continue;
-        }
-        let actual_bytes = fs::metadata(&link)?.len();
-        if actual_bytes < expected_bytes {
-            let file = link.display();
-            let message = format!(
-                "{file}: journal is corrupt after {actual_bytes} of {expected_bytes} bytes"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        fs::remove_file(&link)?;
+fn require_whole(journal: &Path, intact_bytes: u64, expected_bytes: u64) -> io::Result<()> {
+    if intact_bytes >= expected_bytes {
+        return Ok(());
     }
-    Ok(())
+    let file = journal.display();
+    let message =
+        format!("{file}: journal is corrupt after {intact_bytes} of {expected_bytes} bytes");
+    Err(io::Error::new(io::ErrorKind::InvalidData, message))
 }
 
 /// Lists the files whose names end in a number followed by `suffix`, sorted by that number.

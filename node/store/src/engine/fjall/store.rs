@@ -204,8 +204,8 @@ impl Store {
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         create_directory(dir).map_err(io_error)?;
         manifests::verify(dir).map_err(|error| engine_error(error.into()))?;
+        journals::verify(dir).map_err(|error| engine_error(error.into()))?;
         let journal = ActiveJournal::recover(dir).map_err(|error| engine_error(error.into()))?;
-        journals::record_lengths(dir).map_err(io_error)?;
         let pacing = Arc::new(Pacing::default());
         let filter = Arc::clone(&pacing);
         let database = Database::builder(dir)
@@ -220,7 +220,6 @@ impl Store {
             .manual_journal_persist(true)
             .open()
             .map_err(engine_error)?;
-        journals::verify(dir).map_err(|error| engine_error(error.into()))?;
         let keyspaces = Keyspaces::open(&database, options).map_err(engine_error)?;
         pacing.start(keyspaces.main.path());
         // The caller acts on what was recovered, so no later start may drop it.

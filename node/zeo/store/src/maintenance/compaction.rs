@@ -5,7 +5,8 @@ use std::sync::atomic::AtomicBool;
 use standby_zeo_protocol::Oid;
 
 use super::prune::Prune;
-use super::rewrite::{self, Group};
+use super::rewrite::{self, Group, Progress};
+use crate::damage::FailedCompaction;
 use crate::error::Result;
 use crate::meta::{PackPoint, Summary};
 use crate::store::Store;
@@ -24,6 +25,8 @@ pub(super) struct Compaction {
     phase: Phase,
     /// The summary when the compaction started.
     start: Summary,
+    /// The dead bytes in files that the disk had no room to rewrite.
+    unfreed_bytes: u64,
 }
 
 impl Compaction {
@@ -35,6 +38,7 @@ impl Compaction {
             pack,
             phase: Phase::Prune(Prune::new(pack, start.last)),
             start,
+            unfreed_bytes: 0,
         })
     }
 
@@ -53,7 +57,11 @@ impl Compaction {
                 }
             }
             Phase::Rewrite(groups) => match groups.pop() {
-                Some(group) => rewrite::rewrite(store, &group, pack.tid, stopping)?,
+                Some(group) => match rewrite::rewrite(store, &group, pack.tid, stopping)? {
+                    Progress::Done => {}
+                    Progress::Partial(rest) => groups.push(rest),
+                    Progress::NoRoom(dead_bytes) => self.unfreed_bytes += dead_bytes,
+                },
                 None => self.phase = Phase::Unmark(Oid::ROOT),
             },
             Phase::Unmark(from) => {
@@ -62,7 +70,7 @@ impl Compaction {
                 let next = store.shared.index.remove_garbage_marks(*from, used)?;
                 drop(checkpoints);
                 let Some(next) = next else {
-                    return finish(store, pack).map(|()| false);
+                    return finish(store, pack, self.unfreed_bytes).map(|()| false);
                 };
                 *from = next;
             }
@@ -71,8 +79,16 @@ impl Compaction {
     }
 }
 
-fn finish(store: &Store, pack: PackPoint) -> Result<()> {
+fn finish(store: &Store, pack: PackPoint, unfreed_bytes: u64) -> Result<()> {
     store.recheck_losses()?;
+    if unfreed_bytes > 0 {
+        let cause = format!(
+            "{unfreed_bytes} bytes stay in use, because the disk has too little space to copy a \
+             large transaction. Enlarge the volume or delete blobs, and pack again"
+        );
+        tracing::warn!(cause, "cannot free the space of the packed revisions");
+        *store.shared.damage.failed_compaction.lock() = Some(FailedCompaction { pack, cause });
+    }
     let mut writer = store.writer.lock();
     writer.meta.compacted = pack;
     writer.meta.holes.remove_through(pack.tid);

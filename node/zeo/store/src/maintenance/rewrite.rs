@@ -2,8 +2,14 @@
 //!
 //! The old and the new files are both registered while the index moves over. After a crash they
 //! overlap, and the next compaction merges them. Files with a damaged live record stay as they are.
+//!
+//! A full disk has no room for the copy of a whole file. The rewrite then works from the end: it
+//! copies as many of the last transactions as fit, cuts them off the old file, and repeats that with
+//! the space that it has gained. A later pack merges the pieces.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,7 +21,7 @@ use crate::frame::{FILE_HEADER, Frame};
 use crate::index::{Changes, Extent, FileInfo, Revision};
 use crate::limits::{
     INDEX_BATCH, REWRITE_ALWAYS_BYTES, REWRITE_DEAD_DIVISOR, REWRITE_HEADROOM_BYTES,
-    REWRITE_SYNC_BYTES,
+    REWRITE_ROOM_MIN_BYTES, REWRITE_SHORT_BYTES, REWRITE_SHORT_DEAD_DIVISOR, REWRITE_SYNC_BYTES,
 };
 use crate::part::Part;
 use crate::scanner::Scanner;
@@ -45,12 +51,12 @@ impl Group {
                 .any(|id| shared.damage.files.lock().contains(id))
     }
 
-    fn is_worth_rewriting(&self) -> bool {
+    fn is_worth_rewriting(&self, dead_divisor: u64) -> bool {
         let FileInfo {
             len, dead_bytes, ..
         } = self.total;
         self.files.len() > 1
-            || dead_bytes >= len.div_ceil(REWRITE_DEAD_DIVISOR)
+            || dead_bytes >= len.div_ceil(dead_divisor)
             || (dead_bytes > 0 && len <= REWRITE_ALWAYS_BYTES)
     }
 }
@@ -81,43 +87,95 @@ pub(super) fn plan(shared: &Shared, packed: Tid) -> Vec<Group> {
             _ => groups.push(file),
         }
     }
-    groups.retain(|group| group.is_worth_rewriting() || group.is_damaged(shared));
+    let dead_divisor = if shared.index.0.free_bytes() < REWRITE_SHORT_BYTES {
+        REWRITE_SHORT_DEAD_DIVISOR
+    } else {
+        REWRITE_DEAD_DIVISOR
+    };
+    groups.retain(|group| group.is_worth_rewriting(dead_divisor) || group.is_damaged(shared));
     groups.sort_by_key(|group| std::cmp::Reverse(group.live_bytes()));
     groups
 }
 
+/// How far one call of [`rewrite`] came.
+pub(super) enum Progress {
+    /// Nothing more is to be done for the group.
+    Done,
+    /// The group's last transactions were rewritten, and these files have the others.
+    Partial(Group),
+    /// The disk has no room for the group's last transaction, so this many dead bytes stay.
+    NoRoom(u64),
+}
+
+/// The last transactions of a group, which has earlier ones too.
+struct Tail {
+    first: Tid,
+    /// The transaction before `first`.
+    previous: Tid,
+    /// Where the tail begins in each file that has a part of it.
+    offsets: BTreeMap<u32, u64>,
+}
+
+impl Tail {
+    /// Takes transactions from the end up to `max_bytes`, but at least one. Returns `None` if that
+    /// is the whole group.
+    fn of(shared: &Shared, group: &Group, max_bytes: u64) -> Result<Option<Self>> {
+        let mut first = group.total.last.next();
+        let mut offsets = BTreeMap::new();
+        let mut bytes = 0;
+        while let Some((tid, extent)) = shared.index.transaction_until(first.previous())?
+            && (group.total.first..first).contains(&tid)
+        {
+            bytes += extent.len;
+            if bytes > max_bytes && !offsets.is_empty() {
+                return Ok(Some(Self {
+                    first,
+                    previous: tid,
+                    offsets,
+                }));
+            }
+            offsets.insert(extent.file, extent.offset);
+            first = tid;
+        }
+        Ok(None)
+    }
+}
+
+/// Rewrites a group, or as much of it as the disk has room for.
 pub(super) fn rewrite(
     store: &Store,
     group: &Group,
     packed: Tid,
     stopping: &AtomicBool,
-) -> Result<()> {
+) -> Result<Progress> {
     let shared = &store.shared;
-    let needed = group.live_bytes();
+    let room_min = REWRITE_ROOM_MIN_BYTES.min(shared.options.file_bytes / 4);
     let free = shared.index.0.free_bytes();
-    if needed > free.saturating_sub(REWRITE_HEADROOM_BYTES) {
-        tracing::warn!(
-            needed,
-            free,
-            "too little disk space to rewrite a record file; the next pack retries"
-        );
-        return Ok(());
-    }
+    let room = free.saturating_sub(REWRITE_HEADROOM_BYTES).max(room_min);
+    let tail = if group.live_bytes() > room {
+        // The other half is left to the log and the index.
+        Tail::of(shared, group, room / 2)?
+    } else {
+        None
+    };
+    let tids = tail.as_ref().map_or(group.total.first, |tail| tail.first)..=group.total.last;
     let id = store.writer.lock().appender.allocate_file();
-    let copied = copy(shared, group, id, packed, stopping).inspect_err(|_| {
+    let copied = copy(shared, tids.clone(), id, packed, room, stopping).inspect_err(|_| {
         // The next start removes it otherwise.
         let _ = shared.files.remove(FileName::Records(id));
     });
-    let mut file = match copied {
+    let file = match copied {
         Err(error @ StoreError::Unreadable { .. }) => {
             shared.report(&error);
             tracing::error!(%error, "the pack leaves a damaged record file as it is");
-            return Ok(());
+            return Ok(Progress::Done);
         }
+        Err(error) if error.is_disk_full() => return Ok(Progress::NoRoom(group.total.dead_bytes)),
         copied => copied?,
     };
-    let is_empty = file.info.len == FILE_HEADER.len() as u64;
-    if !is_empty {
+    let copied_bytes = file.info.len - FILE_HEADER.len() as u64;
+    let mut new = Vec::new();
+    if copied_bytes > 0 {
         // While entries point to either file, reads of both must check the index.
         let old = group
             .files
@@ -129,27 +187,79 @@ pub(super) fn rewrite(
         }
         update_table(store, files, &[])?;
         index_file(shared, id, &file)?;
+        new.push((id, file));
+    } else {
+        shared.files.remove(FileName::Records(id))?;
     }
-    remove_dropped_transactions(shared, group)?;
-    file.info.dead_bytes = 0;
-    update_table(
-        store,
-        Vec::from_iter((!is_empty).then_some((id, file))),
-        &group.files,
-    )?;
-    for id in group.files.iter().chain(is_empty.then_some(&id)) {
-        shared.files.remove(FileName::Records(*id))?;
+    remove_dropped_transactions(shared, &group.files, tids)?;
+    match tail {
+        Some(tail) => cut_off(store, group, &tail, new, copied_bytes).map(Progress::Partial),
+        None => update_table(store, new, &group.files).map(|()| Progress::Done),
     }
-    Ok(())
 }
 
-/// Writes and syncs the new file. Packed transactions without records are dropped, except the one
-/// at the pack time, from which clients verify their caches.
+/// Removes `tail` from the old files, now that `new` has its `copied_bytes` of live data. Returns
+/// what remains of the group.
+fn cut_off(
+    store: &Store,
+    group: &Group,
+    tail: &Tail,
+    new: Vec<(u32, RecordFile)>,
+    mut copied_bytes: u64,
+) -> Result<Group> {
+    let shared = &store.shared;
+    let mut shortened = Vec::new();
+    let mut emptied = Vec::new();
+    let mut rest = Group {
+        files: Vec::new(),
+        total: FileInfo {
+            first: group.total.first,
+            last: tail.previous,
+            len: 0,
+            dead_bytes: 0,
+        },
+    };
+    for &id in group.files.iter().rev() {
+        let Some(RecordFile { mut info, .. }) = shared.file(id) else {
+            continue;
+        };
+        if let Some(&len) = tail.offsets.get(&id) {
+            // This is exact for one file. With several, it is an estimate.
+            let removed = info.len - len;
+            let live = copied_bytes.min(removed);
+            copied_bytes -= live;
+            if len == FILE_HEADER.len() as u64 {
+                emptied.push(id);
+                continue;
+            }
+            info.dead_bytes = info.dead_bytes.saturating_sub(removed - live).clamp(1, len);
+            info.len = len;
+            info.last = tail.previous.max(info.first);
+            // A new handle shows a scrub that the file has changed under it.
+            let handle = shared.files.open(FileName::Records(id))?;
+            shortened.push((id, RecordFile { handle, info }));
+        }
+        rest.files.insert(0, id);
+        rest.total.len += info.len;
+        rest.total.dead_bytes += info.dead_bytes;
+    }
+    update_table(store, [new, shortened.clone()].concat(), &emptied)?;
+    // After a crash, the start truncates the files to the lengths in the table.
+    for (_, file) in shortened {
+        file.handle.truncate(file.info.len)?;
+    }
+    Ok(rest)
+}
+
+/// Writes and syncs the new file, or fails like a full disk if that takes more than `room`. Packed
+/// transactions without records are dropped, except the one at the pack time, from which clients
+/// verify their caches.
 fn copy(
     shared: &Arc<Shared>,
-    group: &Group,
+    tids: RangeInclusive<Tid>,
     id: u32,
     packed: Tid,
+    room: u64,
     stopping: &AtomicBool,
 ) -> Result<RecordFile> {
     let name = FileName::Records(id);
@@ -160,6 +270,9 @@ fn copy(
         if stopping.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::Interrupted.into());
         }
+        if len + buffer.len() as u64 > room {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if buffer.len() as u64 >= min_bytes {
             handle.write_at(buffer, len)?;
             len += buffer.len() as u64;
@@ -168,7 +281,7 @@ fn copy(
         }
         Ok(())
     };
-    let mut walk = Walk::new(shared, group.total.first..=group.total.last);
+    let mut walk = Walk::new(shared, tids.clone());
     while let Some((header, _)) = walk.next_transaction()? {
         let mut record = walk.next_record()?;
         if record.is_some() || header.value.tid >= packed {
@@ -194,11 +307,12 @@ fn copy(
         write(&mut buffer, REWRITE_SYNC_BYTES)?;
     }
     write(&mut buffer, 0)?;
-    // The range stays the group's, so that the file is never appended to.
     let info = FileInfo {
+        // A file that begins at or before the pack time is never appended to.
+        first: packed.min(*tids.start()),
+        last: *tids.end(),
         len,
         dead_bytes: 0,
-        ..group.total
     };
     Ok(RecordFile { handle, info })
 }
@@ -243,19 +357,21 @@ fn index_file(shared: &Shared, id: u32, file: &RecordFile) -> Result<()> {
     }
 }
 
-fn remove_dropped_transactions(shared: &Shared, group: &Group) -> Result<()> {
-    let mut from = group.total.first;
+fn remove_dropped_transactions(
+    shared: &Shared,
+    files: &[u32],
+    tids: RangeInclusive<Tid>,
+) -> Result<()> {
+    let (mut from, through) = tids.into_inner();
     loop {
-        let batch = shared
-            .index
-            .transactions(from..=group.total.last, INDEX_BATCH)?;
+        let batch = shared.index.transactions(from..=through, INDEX_BATCH)?;
         let Some((last, _)) = batch.last() else {
             return Ok(());
         };
         from = last.next();
         let mut changes = Changes::default();
         for (tid, extent) in batch {
-            if group.files.contains(&extent.file) {
+            if files.contains(&extent.file) {
                 changes.remove_transaction(tid);
             }
         }
@@ -263,8 +379,9 @@ fn remove_dropped_transactions(shared: &Shared, group: &Group) -> Result<()> {
     }
 }
 
+/// Durably registers the files in `set`, and deletes those in `remove`.
 fn update_table(store: &Store, set: Vec<(u32, RecordFile)>, remove: &[u32]) -> Result<()> {
-    let _checkpoints = store.checkpoints.lock();
+    let checkpoints = store.checkpoints.lock();
     let mut changes = Changes::default();
     for (id, file) in &set {
         changes.put_file(*id, &file.info);
@@ -281,5 +398,10 @@ fn update_table(store: &Store, set: Vec<(u32, RecordFile)>, remove: &[u32]) -> R
         view.remove_file(*id);
     }
     view.generation += 1;
+    drop((view, checkpoints));
+    store.writer.lock().appender.release(remove);
+    for id in remove {
+        store.shared.files.remove(FileName::Records(*id))?;
+    }
     Ok(())
 }

@@ -61,6 +61,11 @@ impl Blob {
         self.expected.size
     }
 
+    /// The CRC-32C of the contents that were committed.
+    pub fn checksum(&self) -> u32 {
+        self.expected.checksum
+    }
+
     /// The next bytes; `None` at the end. A damaged blob fails instead of returning its last chunk.
     pub fn next_chunk(&mut self, max_bytes: usize) -> Result<Option<Bytes>> {
         let chunk = self.read_chunk(max_bytes);

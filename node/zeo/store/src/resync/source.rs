@@ -107,11 +107,13 @@ impl Source {
     }
 
     fn start(&mut self) -> Result<()> {
-        if !self.store.has_space() {
+        // A fast resync looks up every revision in the engine. Any other stream, such as a base
+        // backup, looks up only what the last pack covers, so it can do without writing.
+        if self.store.has_space() {
+            self.store.checkpoint()?;
+        } else if self.cursor.fast || self.store.durable.lock().pack != self.meta.summary.pack {
             return Err(std::io::Error::from(std::io::ErrorKind::StorageFull).into());
         }
-        // From here on, the engine has all index entries and garbage marks of this position.
-        self.store.checkpoint()?;
         self.reset = self.reset || !self.shares_history()?;
         if self.reset {
             let fast = self.cursor.fast;

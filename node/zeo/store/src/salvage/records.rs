@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use standby_zeo_protocol::{Oid, Tid};
 
+use super::frames::{Frames, Skipped};
 use crate::error::{Result, StoreError};
 use crate::files::{FileName, FileSystem};
-use crate::frame::{FILE_HEADER, Frame, invert_checksum};
+use crate::frame::Frame;
 use crate::index::{Changes, Extent, FileInfo, Index, Revision};
 use crate::part::Part;
-use crate::scanner::Scanner;
 
 /// The record files that make up the store.
 #[derive(Default)]
@@ -17,57 +17,13 @@ pub(super) struct Records {
     files: Vec<(u32, FileInfo)>,
     pub last: Tid,
     pub next_oid: Oid,
-}
-
-/// A frame, and where it is.
-struct Found {
-    frame: Frame,
-    offset: u64,
-    len: usize,
-    /// Whether the frame is the placeholder of a loss.
-    is_lost: bool,
-}
-
-/// Reads the frames of one file.
-struct Frames {
-    scanner: Scanner,
-    tid: Tid,
-}
-
-impl Frames {
-    fn open(files: &dyn FileSystem, id: u32, len: u64) -> Result<Self> {
-        let file = files.open(FileName::Records(id))?;
-        let start = FILE_HEADER.len() as u64;
-        let end = file.size()?.min(len).max(start);
-        Ok(Self {
-            scanner: Scanner::new(file, start..end),
-            tid: Tid::ZERO,
-        })
-    }
-
-    fn next(&mut self) -> Result<Option<Found>> {
-        let offset = self.scanner.offset();
-        let Some(bytes) = self.scanner.next_frame()? else {
-            return Ok(None);
-        };
-        let intact = Frame::decode(bytes.clone(), self.tid);
-        let is_lost = intact.is_err();
-        let frame = intact.or_else(|_| Frame::decode(invert_checksum(&bytes), self.tid))?;
-        if let Frame::Header(header) = &frame {
-            self.tid = header.tid;
-        }
-        Ok(Some(Found {
-            frame,
-            offset,
-            len: bytes.len(),
-            is_lost,
-        }))
-    }
+    /// What is lost with the damaged parts of the files.
+    pub losses: Vec<String>,
 }
 
 impl Records {
-    /// Finds the transactions up to `through`. Fails at a damaged frame among them, because a start
-    /// would then truncate its file there.
+    /// Finds the transactions up to `through`. A damaged part among them stays in its file, and is
+    /// reported as a loss.
     pub fn examine(
         files: &dyn FileSystem,
         through: Tid,
@@ -85,6 +41,7 @@ impl Records {
             let mut info = None::<FileInfo>;
             // Whether earlier files have all of this file's transactions so far, as after a rewrite.
             let mut is_copy = true;
+            let mut losses = Vec::new();
             loop {
                 // Whatever follows the last wanted transaction was never synced, so it may be torn.
                 let last = info.map_or(records.last, |info| info.last);
@@ -99,6 +56,17 @@ impl Records {
                     Err(error) if error.is_corruption() && is_at_end => break,
                     // This is the torn end of an interrupted rewrite.
                     Err(error) if error.is_corruption() && is_copy && info.is_some() => break,
+                    Err(error) if error.is_corruption() => {
+                        let Skipped { bytes, loss } = frames.skip_damage()?;
+                        losses.push(format!(
+                            "record file {id} is damaged from byte {} to {}: {loss}",
+                            bytes.start, bytes.end
+                        ));
+                        if let Some(info) = &mut info {
+                            info.len = bytes.end;
+                        }
+                        continue;
+                    }
                     Err(error) => {
                         let what = format!("record file {id} is damaged too: {error}");
                         return Err(StoreError::damaged(what));
@@ -119,11 +87,18 @@ impl Records {
                     dead_bytes: 0,
                 });
             }
+            // A start would delete a file that the index does not list.
+            if info.is_none() && !losses.is_empty() {
+                let what =
+                    format!("record file {id} is damaged too, and has no intact transaction");
+                return Err(StoreError::damaged(what));
+            }
             // A copy is left out. It has a higher ID than its sources, and none of them is removed before
             // it is complete.
             if let Some(info) = info.filter(|_| !is_copy) {
                 records.last = records.last.max(info.last);
                 records.files.push((id, info));
+                records.losses.append(&mut losses);
             }
         }
         Ok(records)
@@ -140,7 +115,7 @@ impl Records {
         for &(id, mut info) in &self.files {
             let mut frames = Frames::open(files, id, info.len)?;
             let mut extent = None;
-            while let Some(found) = frames.next()? {
+            while let Some(found) = frames.next_intact()? {
                 let tid = frames.tid;
                 let offset = found.offset;
                 let mut part = Part::metadata(tid);

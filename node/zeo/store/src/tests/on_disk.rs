@@ -148,6 +148,50 @@ fn no_index_is_rebuilt_without_a_file_that_is_later_than_the_pack() {
 }
 
 #[test]
+fn an_index_is_rebuilt_around_a_damaged_frame() {
+    // The damage hits a record's data, its length, and the checksum of the header before it.
+    for (back, loss, is_lost) in [
+        (0, "the revision of object", true),
+        (4, "revisions in or right after", true),
+        (15, "the description of transaction", false),
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, new) = (root.path().join("store"), root.path().join("new"));
+        let mut model = Model::default();
+        model.commit(&[put(0, "first")]);
+        model.commit(&[put(1, "<damaged>"), put(2, "same transaction")]);
+        model.commit(&[put(3, "later")]);
+        let mut state = open(&dir);
+        replay(&mut state, &model).unwrap();
+        let applied = state.checkpoint().unwrap();
+        drop(state);
+        std::fs::remove_file(dir.join("index/1/keyspaces/2/current")).unwrap();
+        let file = dir.join("records").read_dir().unwrap().next();
+        let file = file.unwrap().unwrap().path();
+        let mut bytes = std::fs::read(&file).unwrap();
+        let at = bytes.windows(9).position(|text| text == b"<damaged>");
+        bytes[at.unwrap() - back] ^= 0x40;
+        std::fs::write(&file, &bytes).unwrap();
+
+        let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()));
+        let salvage = salvage.unwrap().expect("the index is damaged");
+        assert!(
+            salvage.losses.concat().contains(loss),
+            "{:?}",
+            salvage.losses
+        );
+        salvage.write_index(&new, None, 0).unwrap();
+        FjallEngine::replace_keeping(&dir.join("index"), &new, &root.path().join("old")).unwrap();
+        let state = open(&dir);
+        for oid in 0..4 {
+            let found = state.reader().current(Oid(oid)).unwrap();
+            assert_eq!(found.is_none(), is_lost && oid == 1, "{oid}");
+        }
+        assert_eq!(std::fs::read(&file).unwrap(), bytes);
+    }
+}
+
+#[test]
 fn blob_paths_follow_the_bushy_layout() {
     assert_eq!(
         blob_path(Oid(0x1b7f), Tid(0x03f0_0000_0000_00aa)),

@@ -7,8 +7,8 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::model::{Model, blob, delete, iterated, put};
 use super::node::{Node, tiny};
-use crate::FileName;
-use crate::limits::{CHECKPOINT_QUIET_MS, MAINTENANCE_MIN_FREE_BYTES};
+use crate::limits::{CHECKPOINT_QUIET_MS, MAINTENANCE_MIN_FREE_BYTES, REWRITE_HEADROOM_BYTES};
+use crate::{FileName, FileSystem as _, StoreOptions};
 
 /// Objects 0 and 1 survive, 2 is deleted, and 3 is garbage.
 fn packed() -> Model {
@@ -104,6 +104,137 @@ fn nearly_full_disk_still_frees_blobs_and_dead_files() {
         .store(MAINTENANCE_MIN_FREE_BYTES, Relaxed);
     node.compact();
     check_packed(&model, &node);
+}
+
+/// A third of each transaction is dead, and the last few come after the pack time.
+fn mostly_live() -> Model {
+    let mut model = Model::default();
+    let mut tids = Vec::new();
+    for round in 1..=16 {
+        tids.push(model.commit(&[
+            put(0, vec![round; 100]),
+            put(round.into(), vec![round; 200]),
+        ]));
+    }
+    model.pack(tids[11], &[]);
+    model
+}
+
+/// A node with a single record file, and room for a third of it.
+fn nearly_full(model: &Model) -> Node {
+    let mut node = Node::new(StoreOptions {
+        file_bytes: 8_000,
+        ..tiny()
+    });
+    node.replay(model).unwrap();
+    leave_little_room(&node);
+    node
+}
+
+fn leave_little_room(node: &Node) {
+    node.disk.free_bytes.store(REWRITE_HEADROOM_BYTES, Relaxed);
+}
+
+fn file_bytes(node: &Node) -> u64 {
+    let files = &node.disk.files;
+    let size = |name| files.open(name).unwrap().size().unwrap();
+    files.names().into_iter().map(size).sum()
+}
+
+#[test]
+fn full_disk_is_rewritten_in_pieces_with_a_crash_at_every_operation() {
+    for (operations, engine_synced) in (0..).flat_map(|count| [(count, false), (count, true)]) {
+        let mut model = mostly_live();
+        let mut node = nearly_full(&model);
+        let before = file_bytes(&node);
+        node.disk.operations_left.store(operations, Relaxed);
+        let maintenance = node.state.maintenance();
+        let end = std::iter::repeat_with(|| maintenance.compact_step())
+            .find(|step| !matches!(step, Ok(true)));
+        node.crash(engine_synced);
+        leave_little_room(&node);
+        model.commit(&[put(1, "after the crash")]);
+        node.replay(&model).unwrap();
+        model.check_loads(&node.reader());
+        node.compact();
+        assert_eq!(node.reader().compaction_failure(), None);
+        assert!(file_bytes(&node) < before - 800, "{operations}");
+        node.crash(engine_synced);
+        node.replay(&model).unwrap();
+        model.check_loads(&node.reader());
+        assert_eq!(iterated(&node.reader()), model.live());
+        if matches!(end, Some(Ok(_))) {
+            assert!(operations > 40);
+            return;
+        }
+    }
+}
+
+#[test]
+fn readers_follow_the_records_that_a_rewrite_cuts_off() {
+    let model = mostly_live();
+    let node = nearly_full(&model);
+    let reader = node.reader();
+    let before = file_bytes(&node);
+    let done = std::sync::atomic::AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !done.load(Relaxed) {
+                model.check_loads(&reader);
+            }
+        });
+        let mut largest = 0;
+        while node
+            .state
+            .maintenance()
+            .compact_step()
+            .is_ok_and(|more| more)
+        {
+            largest = largest.max(file_bytes(&node));
+        }
+        done.store(true, Relaxed);
+        assert!(largest < before + 100, "only headers of files are added");
+    });
+    assert_eq!(iterated(&reader), model.live());
+}
+
+#[test]
+fn pack_that_cannot_free_the_space_says_so() {
+    let mut model = Model::default();
+    model.commit(&[put(0, vec![1; 2_000]), put(1, vec![2; 3_000])]);
+    let tid = model.commit(&[put(0, "smaller")]);
+    model.pack(tid, &[]);
+    let mut node = nearly_full(&model);
+    node.compact();
+    let failure = node.reader().compaction_failure().unwrap();
+    assert!(failure.contains("too little space"), "{failure}");
+    model.check_loads(&node.reader());
+
+    node.disk.free_bytes.store(u64::MAX, Relaxed);
+    model.pack(tid, &[]);
+    node.replay(&model).unwrap();
+    node.compact();
+    assert_eq!(node.reader().compaction_failure(), None);
+    assert!(node.state.disk_bytes() < 4_000);
+}
+
+#[test]
+fn completely_full_disk_gives_a_whole_snapshot() {
+    let mut model = packed();
+    let mut source = Node::with(&model);
+    source.compact();
+    model.commit(&[put(0, "not in a checkpoint")]);
+    source.replay(&model).unwrap();
+    source.disk.free_bytes.store(0, Relaxed);
+    source.disk.operations_left.store(0, Relaxed);
+    let mut snapshot = source.state.snapshot().unwrap();
+    let mut copy = Node::new(tiny());
+    copy.state.begin_restore().unwrap();
+    while let Some(chunk) = snapshot.next_chunk().unwrap() {
+        copy.state.restore_chunk(chunk).unwrap();
+    }
+    copy.state.finish_restore(snapshot.position()).unwrap();
+    model.check_loads(&copy.reader());
 }
 
 #[test]

@@ -68,6 +68,12 @@ impl Appender {
         }
     }
 
+    /// Closes the newest file if it is among `removed`. An open file keeps its disk space, and on a
+    /// full disk no commit would come to replace it.
+    pub fn release(&mut self, removed: &[u32]) {
+        self.active.take_if(|(id, _)| removed.contains(id));
+    }
+
     pub fn allocate_file(&mut self) -> u32 {
         self.next_file += 1;
         self.next_file - 1

@@ -20,8 +20,8 @@ pub(super) struct Manifest {
     hasher: RandomState,
     /// A hash of the tid and the data of each current revision that is not compared yet.
     current: HashMap<Oid, u64>,
-    /// The blobs that are not compared yet, with their sizes.
-    blobs: Vec<((Oid, Tid), u64)>,
+    /// The blobs that are not compared yet, with their sizes and checksums.
+    blobs: Vec<((Oid, Tid), u64, u32)>,
     /// The walk of the earlier comparisons.
     walk: Option<Walk>,
     /// Garbage of the file that a pack has removed from the target.
@@ -39,12 +39,12 @@ impl Manifest {
         };
     }
 
-    pub fn add_blob(&mut self, oid: Oid, tid: Tid, size: u64) {
-        self.blobs.push(((oid, tid), size));
+    pub fn add_blob(&mut self, oid: Oid, tid: Tid, size: u64, checksum: u32) {
+        self.blobs.push(((oid, tid), size, checksum));
     }
 
-    /// Finds which of the blobs added since the last call the target lacks, although it has their
-    /// revisions.
+    /// Finds which of the blobs added since the last call the target lacks or has with other
+    /// contents, although it has their revisions.
     pub async fn compare_blobs(
         &mut self,
         client: &mut Client,
@@ -52,15 +52,26 @@ impl Manifest {
     ) -> Result<Findings, TransferError> {
         let mut lacking = Findings::default();
         for batch in std::mem::take(&mut self.blobs).chunks(CHECK_REQUESTS) {
-            let revisions = batch.iter().map(|(revision, _)| *revision).collect();
-            let states = remote.blobs(client, revisions, false).await?;
-            for (&((oid, tid), size), state) in batch.iter().zip(states) {
-                if state != BlobState::Present(size) && state != BlobState::Removed {
-                    lacking.add(format!(
-                        "{}, but its source has {size} bytes",
-                        state.describe(oid, tid)
-                    ));
+            let revisions = batch.iter().map(|(revision, ..)| *revision).collect();
+            let states = remote
+                .blobs_with_checksums(client, revisions, false)
+                .await?;
+            for (&((oid, tid), size, checksum), mut found) in batch.iter().zip(states) {
+                if found == (BlobState::Present(size), None) {
+                    found = remote.probe(client, (oid, tid)).await?;
                 }
+                let source_has = match found {
+                    (BlobState::Removed, _) => continue,
+                    (BlobState::Present(same), theirs) if same == size => {
+                        if theirs == Some(checksum) {
+                            continue;
+                        }
+                        "other contents".to_owned()
+                    }
+                    _ => format!("{size} bytes"),
+                };
+                let target = found.0.describe(oid, tid);
+                lacking.add(format!("{target}, but its source has {source_has}"));
             }
         }
         Ok(lacking)

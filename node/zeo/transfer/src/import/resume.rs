@@ -4,6 +4,8 @@ use standby_zeo_protocol::Tid;
 
 use super::manifest::Manifest;
 use super::source::{Blob, Source};
+use crate::blobs;
+use crate::error::AtPath as _;
 use crate::fingerprint::Fingerprint;
 use crate::limits::{SETTLE_INTERVAL, SETTLE_POLLS_MAX};
 use crate::{Client, Summary, TransferError};
@@ -43,10 +45,10 @@ pub(super) async fn skip_present(
         while let Some(record) = source.next_record()? {
             manifest.add_record(&record, tid);
             counts.add_record(&record);
-            if let Blob::File(_, size) = source.blob(&record)? {
+            if let Blob::File(path, size) = source.blob(&record)? {
                 present.blob_bytes += size;
                 counts.add_blob(size);
-                manifest.add_blob(record.oid, tid, size);
+                manifest.add_blob(record.oid, tid, size, blobs::checksum(&path).at(&path)?);
             }
             if let Some(fingerprint) = &mut fingerprint {
                 fingerprint.add(record);

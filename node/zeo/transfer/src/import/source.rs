@@ -13,6 +13,7 @@ use standby_zeo_protocol::{Oid, RecordError, Tid, record};
 
 use super::ImportOptions;
 use super::dates::Dates;
+use super::live::Current;
 use crate::TransferError;
 use crate::blobs::{self, Layout};
 use crate::error::AtPath;
@@ -32,6 +33,8 @@ pub(super) struct Source {
     missing: Tally,
     /// The object and the stored transaction ID of the first missing blob.
     first_missing: Option<(Oid, Tid)>,
+    /// Which of the missing blobs are live, as of the first check that found any.
+    live_missing: Option<String>,
     renumbered: Tally,
     /// The new names of the blobs of renumbered transactions.
     renamed_blobs: HashSet<(Oid, Tid)>,
@@ -114,6 +117,7 @@ impl Source {
             blobs: 0,
             missing: Tally::default(),
             first_missing: None,
+            live_missing: None,
             renumbered: Tally::default(),
             renamed_blobs: HashSet::new(),
             colliding_blob: None,
@@ -264,9 +268,32 @@ impl Source {
                 progress.set(self.offset);
             }
         }
+        if self.first_missing.is_some() && self.has_blob_files && self.live_missing.is_none() {
+            self.live_missing = Some(self.find_live_missing()?);
+        }
         self.check_missing_blobs()?;
         self.reader.rewind();
         Ok(self.reader.size() + blob_bytes)
+    }
+
+    /// Reads the checked part of the file once more, to say which of the missing blobs are live.
+    fn find_live_missing(&self) -> Result<String, TransferError> {
+        let mut again = Self::open(&self.options)?;
+        let mut current = Current::default();
+        while again.reader.end() < self.reader.end() && again.next_transaction()?.is_some() {
+            while let Some(record) = again.next_record()? {
+                let missing = match again.blob(&record)? {
+                    Blob::Missing(path) => Some(path),
+                    Blob::None | Blob::File(..) => None,
+                };
+                current.add(&record, missing);
+            }
+        }
+        Ok(current.describe_missing())
+    }
+
+    pub fn live_missing(&self) -> Option<String> {
+        self.live_missing.clone()
     }
 
     /// Counts the blob of a record that is imported under `tid`, and returns its size.
@@ -315,15 +342,15 @@ impl Source {
         self.dates.warning(SystemTime::now())
     }
 
-    /// Fails if blobs are missing that may not be. The flag that allows it cannot be undone, so it is
-    /// not offered if the directory is evidently wrong.
+    /// Fails if blobs are missing that may not be. The flag that allows it is not offered if the
+    /// directory is evidently wrong.
     fn check_missing_blobs(&self) -> Result<(), TransferError> {
         let Some((oid, tid)) = self.first_missing else {
             return Ok(());
         };
         // A pack of the source removes blobs.
         self.check_not_replaced()?;
-        if self.options.allow_missing_blobs {
+        if self.options.allow_missing_blobs || (self.options.add_blobs && self.has_blob_files) {
             return Ok(());
         }
         let found = blobs::find_directory(&self.blob_dir, &self.options.file, oid, tid);
@@ -340,9 +367,11 @@ impl Source {
             None if !self.has_blob_files => {
                 "--blob-dir must name the directory with the 0x... subdirectories".to_owned()
             }
-            None => "restore them from a backup. Otherwise --allow-missing-blobs imports the \
-                     records without them, and they cannot be added later"
-                .to_owned(),
+            None => format!(
+                "{}. Restore them from a backup. Otherwise --allow-missing-blobs imports the records \
+                 without them, and --add-blobs adds the live ones later",
+                self.live_missing().unwrap_or_default()
+            ),
         };
         Err(TransferError::MissingBlobFiles {
             count: self.missing.count,

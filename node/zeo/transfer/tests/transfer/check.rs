@@ -51,6 +51,7 @@ fn a_missing_blob_is_refused_unless_allowed() {
     assert!(
         error.starts_with("5 of 6 blobs are missing")
             && error.contains("blobs/0x02/0x")
+            && error.contains("that are live, and that the site will fail to open: 1 (")
             && error.contains("--allow-missing-blobs"),
         "{error}"
     );

@@ -1,5 +1,8 @@
-//! Decides whether cluster-autoscaler may remove a pod's host. Without an annotation it never does,
-//! because it knows only Kubernetes' own controllers.
+//! Decides whether an autoscaler may remove a pod's host. Without an annotation, cluster-autoscaler
+//! never does, because it knows only Kubernetes' own controllers. Karpenter always may, even if a
+//! volume goes with the host.
+
+use std::collections::BTreeMap;
 
 use standby_api::Durability;
 
@@ -9,6 +12,8 @@ use crate::spec::validate::ValidatedCluster;
 
 /// The annotation that cluster-autoscaler reads.
 pub const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+/// The annotation that keeps Karpenter from removing a host.
+pub const ANNOTATION_DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
 
 /// What to do with a pod's annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,9 +27,7 @@ pub enum Update {
 /// The update for the pod `name`, whose annotation has the value `current`. Only nodes get one.
 #[must_use]
 pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> Option<Update> {
-    let is_node =
-        serial_of(&cluster.name, name).is_some() || member_of(&cluster.name, name).is_some();
-    if !is_node
+    if !is_node(cluster, name)
         || cluster
             .pod_annotations
             .contains_key(ANNOTATION_SAFE_TO_EVICT)
@@ -36,6 +39,24 @@ pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> 
         (Some("true"), false) => Some(Update::Remove),
         _ => None,
     }
+}
+
+/// Whether the pod `name` needs [`ANNOTATION_DO_NOT_DISRUPT`] if its volume cannot move.
+#[must_use]
+pub fn lacks_protection(
+    cluster: &ValidatedCluster,
+    name: &str,
+    annotations: &BTreeMap<String, String>,
+) -> bool {
+    is_node(cluster, name)
+        && !annotations.contains_key(ANNOTATION_DO_NOT_DISRUPT)
+        && !cluster
+            .pod_annotations
+            .contains_key(ANNOTATION_DO_NOT_DISRUPT)
+}
+
+fn is_node(cluster: &ValidatedCluster, name: &str) -> bool {
+    serial_of(&cluster.name, name).is_some() || member_of(&cluster.name, name).is_some()
 }
 
 /// Whether the other nodes can do the work of the node `name`.

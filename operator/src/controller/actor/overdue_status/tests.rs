@@ -8,7 +8,7 @@ fn status(epoch: i64, generation: i64) -> StandbyClusterStatus {
 }
 
 #[test]
-fn only_a_late_change_of_roles_overtakes_the_batch() {
+fn a_late_change_of_roles_overtakes_the_batch() {
     let wait = Micros::from_millis(STATUS_OVERDUE_MS);
     let stored = status(2, 1);
     let mut overdue = OverdueStatus::default();
@@ -45,4 +45,28 @@ fn a_status_that_keeps_failing_is_left_to_the_batches() {
 
     assert_eq!(overdue.due_in(&new, &new, Micros(0)), None);
     assert!(overdue.due_in(&new, &status(4, 1), Micros(0)).is_some());
+}
+
+#[test]
+fn a_late_change_of_health_overtakes_the_batch() {
+    for kind in [CONDITION_READY, CONDITION_SAFE] {
+        let [yes, no, unknown] = ["True", "False", "Unknown"].map(|value| {
+            let condition = serde_json::json!({
+                "type": kind, "status": value, "reason": "Any", "message": "",
+                "lastTransitionTime": "2027-01-01T00:00:00Z",
+            });
+            let mut status = status(2, 1);
+            status
+                .conditions
+                .push(serde_json::from_value(condition).unwrap());
+            status
+        });
+        let is_due = |stored, current| {
+            OverdueStatus::default()
+                .due_in(stored, current, Micros(0))
+                .is_some()
+        };
+        assert!(is_due(&yes, &no) && is_due(&no, &yes));
+        assert!(!is_due(&yes, &unknown));
+    }
 }

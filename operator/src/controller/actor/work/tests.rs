@@ -56,6 +56,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         slices: None,
         budget: None,
         orphans: Vec::new(),
+        started: None,
         volumes: Vec::new(),
         classes: Vec::new(),
         status: None,

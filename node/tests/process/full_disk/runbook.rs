@@ -1,0 +1,212 @@
+//! Three small volumes are filled in different ways, and freed as the runbook says for `DiskFull`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use etcd_client::{Client as Etcd, CompactionOptions, DeleteOptions};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use standby_store::disk::disk_space;
+use standby_testkit::{LoopbackCluster, Tmpfs};
+use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_transfer::{Client, ClientError};
+
+use crate::support::{assert_holds, binary, catch_up, client, create_all, start, take_over, value};
+use crate::workload::{Workload, Zeo};
+use crate::zeo::inodes::restart_on;
+
+/// Each seed fills the volumes in another way.
+const SEEDS: std::ops::Range<u64> = 0..3;
+/// The free space at the start. The reserve takes 96 MiB of it.
+const ROOM_BYTES: u64 = 170 << 20;
+const KEPT_KEYS: u64 = 20;
+const BLOB: &[u8] = b"cZODB.blob\nBlob\n.N.";
+
+for_each_interface!(restarted_primary_serves_reads_on_a_disk_without_a_free_byte);
+
+/// The fields are dropped in this order.
+struct SmallCluster {
+    nodes: LoopbackCluster,
+    disks: [Tmpfs; 3],
+}
+
+impl SmallCluster {
+    async fn start<W: Workload>() -> Self {
+        let mut nodes = start::<W>(3).await;
+        let disks = [(); 3].map(|()| Tmpfs::mount(512));
+        for (at, disk) in disks.iter().enumerate() {
+            nodes.kill(at).expect("the node is running");
+            restart_on(disk, &mut nodes, at).await;
+            disk.fill(free_bytes(disk) - ROOM_BYTES).expect("filled");
+        }
+        take_over(&mut nodes, 0, 1).await;
+        Self { nodes, disks }
+    }
+
+    async fn assert_freed_without_restart(&self) {
+        for at in 0..3 {
+            let freed = self.nodes.wait(at, "free space", |report| !report.disk_full);
+            freed.await.expect("every node frees its own volume");
+            assert_eq!(self.nodes.node(at).log().matches("node started").count(), 2);
+        }
+    }
+}
+
+fn free_bytes(disk: &Tmpfs) -> u64 {
+    disk_space(disk.path()).expect("mounted").free_bytes
+}
+
+/// Writes until that has been refused for a while. A full node first gives up its old log.
+async fn fill<E: std::fmt::Display>(refusal: &str, mut write: impl AsyncFnMut() -> Result<(), E>) {
+    let mut accepted_at = Instant::now();
+    while accepted_at.elapsed() < Duration::from_secs(3) {
+        if let Err(error) = write().await {
+            assert!(error.to_string().contains(refusal), "{error}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        } else {
+            accepted_at = Instant::now();
+        }
+    }
+}
+
+/// A record with `bytes` of text, and references to the `children`.
+fn record(bytes: usize, children: impl Iterator<Item = Oid>) -> Vec<u8> {
+    let mut data = format!("capp\nPage\n.(V{}\n", "x".repeat(bytes)).into_bytes();
+    for child in children {
+        data.extend([b"C\x08", &child.to_bytes()[..], b"Q"].concat());
+    }
+    data.extend(b"t.");
+    data
+}
+
+/// A site whose root refers to all other objects.
+struct Site {
+    client: Client,
+    root: Tid,
+    objects: BTreeMap<Oid, (Tid, Vec<u8>)>,
+}
+
+impl Site {
+    /// Writes a page, or an upload if it `is_blob`.
+    async fn save(&mut self, oid: Oid, bytes: usize, is_blob: bool) -> Result<(), ClientError> {
+        let id = self.client.begin();
+        let serial = self.objects.get(&oid).map_or(Tid::ZERO, |(tid, _)| *tid);
+        let mut data = record(bytes, std::iter::empty());
+        if is_blob {
+            self.client.store_blob(id, (oid, serial, BLOB), &data[..]).await?;
+            data = BLOB.to_vec();
+        } else {
+            self.client.store(id, (oid, serial, &data));
+        }
+        let root = record(0, self.objects.keys().copied().chain([oid]));
+        self.client.store(id, (Oid::ROOT, self.root, &root));
+        self.client.vote(id).await?;
+        self.root = self.client.finish(id).await?;
+        self.objects.insert(oid, (self.root, data));
+        Ok(())
+    }
+}
+
+fn pack(nodes: &LoopbackCluster) {
+    let mut command = std::process::Command::new(binary());
+    command.args(["pack", "--days", "0", "--server", &nodes.node(0).client_address()]);
+    let output = command.output().expect("it starts");
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn zeo_is_freed_by_deleting_and_packing() {
+    for seed in SEEDS {
+        let cluster = SmallCluster::start::<Zeo>().await;
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut site = Site {
+            client: client::<Zeo>(&cluster.nodes, 0).await.0,
+            root: Tid::ZERO,
+            objects: BTreeMap::new(),
+        };
+        // The shares of uploads and of edits. The rest are new pages.
+        let (uploads, edits) = [(1.0, 0.0), (0.0, 0.0), (0.2, 0.4)][(seed % 3) as usize];
+        let mut created = 1;
+        fill(standby_core::texts::DISK_TOO_FULL, async || {
+            created += 1;
+            let oid = Oid(if rng.random_bool(edits) { 1 } else { created });
+            let bytes = rng.random_range(100_000..1_500_000);
+            site.save(oid, bytes, rng.random_bool(uploads)).await
+        })
+        .await;
+
+        pack(&cluster.nodes);
+        site.objects.retain(|_, _| rng.random_bool(0.3));
+        let root = record(200_000, site.objects.keys().copied());
+        // The node learns of the pack's gain at its next poll.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        site.root = site.client.commit(&[(Oid::ROOT, site.root, &root)]).await.expect("the deletion is accepted");
+        pack(&cluster.nodes);
+
+        cluster.assert_freed_without_restart().await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        site.save(Oid(created + 1), 1 << 20, true).await.expect("uploads resume");
+        for at in 0..3 {
+            catch_up(&cluster.nodes, at).await;
+            let Zeo(mut reader) = Zeo::read_only(cluster.nodes.node(at)).await.unwrap();
+            for (&oid, (tid, data)) in &site.objects {
+                assert!(reader.load(oid).await.unwrap().unwrap().data == data, "seed {seed}");
+                if data == BLOB {
+                    reader.load_blob(oid, *tid, std::io::sink()).await.unwrap();
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_is_freed_by_deleting_and_compacting() {
+    for seed in SEEDS {
+        let cluster = SmallCluster::start::<Etcd>().await;
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut writer = client::<Etcd>(&cluster.nodes, 0).await;
+        // Few keys fill the volume with their history.
+        let keys = [1, 50, u32::MAX][(seed % 3) as usize];
+        let mut kept = 0;
+        fill("database space exceeded", async || {
+            let key = format!("junk/{}", rng.random_range(0..keys));
+            writer.put(key, vec![1; rng.random_range(100_000..1_000_000)], None).await?;
+            writer.create(kept, value(kept)).await.map(|()| kept += 1)
+        })
+        .await;
+
+        let deleted = writer.delete("junk/", Some(DeleteOptions::new().with_prefix())).await;
+        let revision = deleted.expect("the deletion is accepted").header().unwrap().revision();
+        writer.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+
+        cluster.assert_freed_without_restart().await;
+        create_all(&mut writer, kept..kept + 1).await;
+        for at in 0..3 {
+            catch_up(&cluster.nodes, at).await;
+            assert_holds::<Etcd>(&cluster.nodes, at, kept + 1).await;
+        }
+    }
+}
+
+async fn restarted_primary_serves_reads_on_a_disk_without_a_free_byte<W: Workload>() {
+    let mut cluster = SmallCluster::start::<W>().await;
+    create_all(&mut client::<W>(&cluster.nodes, 0).await, 0..KEPT_KEYS).await;
+    for disk in &cluster.disks {
+        disk.fill(u64::MAX).expect("filled");
+    }
+    cluster.nodes.kill(0).expect("the node is running");
+    cluster.nodes.start_node(0).await.expect("restart");
+    take_over(&mut cluster.nodes, 0, 1).await;
+    let mut reader = client::<W>(&cluster.nodes, 0).await;
+    for key in 0..KEPT_KEYS {
+        assert_eq!(reader.read(key).await.expect("read"), Some(value(key)));
+    }
+
+    for (at, disk) in cluster.disks.iter().enumerate() {
+        disk.free().expect("freed");
+        let freed = cluster.nodes.wait(at, "free space", |report| !report.disk_full);
+        freed.await.expect("the node notices");
+    }
+    create_all(&mut reader, KEPT_KEYS..KEPT_KEYS + 1).await;
+    assert_holds::<W>(&cluster.nodes, 0, KEPT_KEYS + 1).await;
+}
