@@ -24,6 +24,7 @@ pub fn start(
     role: &watch::Receiver<RoleInfo>,
 ) -> Result<()> {
     tokio::spawn(count_primary_changes(Arc::clone(shared), role.clone()));
+    tokio::spawn(standby_interface::tls::expiry::log_periodically());
     register(registry, shared, role.clone())
 }
 
@@ -39,6 +40,7 @@ pub(crate) fn register(
     shared.meters.register(registry)?;
     scrub::register(registry, &shared.scrub)?;
     standby_interface::request_log::register(registry)?;
+    standby_interface::tls::expiry::register_metrics(registry)?;
     standby_interface::Limit::register_metrics(registry)?;
     registry.register(Box::new(DroppedLogLines::new()?))?;
     registry.register(Box::new(PullingGauge::new(

@@ -112,7 +112,7 @@ async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: &RoleSt
 async fn answer(stream: TcpStream, router: Router, deadline: Instant) {
     let service = TowerToHyperService::new(router);
     let mut builder = http1::Builder::new();
-    builder.keep_alive(false);
+    builder.keep_alive(false).half_close(true);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     match timeout_at(deadline, connection).await {
         Ok(Ok(())) => {}

@@ -101,7 +101,8 @@ async fn accept(listener: TcpListener, router: Router) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new())
         .header_read_timeout(ms(HTTP_HEADER_MS))
-        .keep_alive(false);
+        .keep_alive(false)
+        .half_close(true);
     loop {
         let (stream, address) = match listener.accept().await {
             Ok(accepted) => accepted,

@@ -6,6 +6,7 @@ mod conformance;
 mod lint;
 mod local_demo;
 mod machine;
+mod manual;
 mod plugin;
 mod prometheus;
 mod protoc;
@@ -61,6 +62,12 @@ enum Task {
     Dist(Forwarded),
     /// Build and push the images, and install the chart and the plugin: --context NAME --registry REGISTRY.
     Install(Forwarded),
+    /// Serve the manual as a site on port 3000 of this machine.
+    Manual {
+        /// Write the site to this directory instead, which must not exist.
+        #[arg(long, value_name = "DIR")]
+        to: Option<PathBuf>,
+    },
     /// Model-check the view protocol, with every message loss and restart.
     Model(Forwarded),
     /// Simulate the whole system: --hours N [--seed S] [--json FILE].
@@ -134,6 +141,7 @@ fn run(task: Task) -> Result<()> {
         Task::Soak(rest) => forward(BENCH, "soak", &rest.arguments, Cluster),
         Task::Crds(rest) => forward(DIST, "crds", &rest.arguments, Build),
         Task::Plugin { to } => plugin::build(to.as_deref()),
+        Task::Manual { to } => manual::run(to.as_deref()),
         Task::Model(rest) => run_package("standby-model", "test", &rest.arguments),
         Task::Sim(rest) => {
             let profile = if is_long(&rest.arguments) {

@@ -196,6 +196,14 @@ groups:
           summary: "{{ $labels.secret }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon."
           description: The certificate expires within 30 days, so its renewal is overdue.
 
+      - alert: StandbyClientCertificateExpiring
+        expr: max by (cluster_namespace, cluster_name) (standby_node_expiring_client_certificates) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has a certificate that runs out."
+          description: Without a new one, the client is locked out when it next reconnects. The nodes' logs name it.
+
   - name: standby.backups
     rules:
       - alert: StandbyBackupFailing

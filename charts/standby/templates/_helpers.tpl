@@ -35,10 +35,13 @@ true
 {{- end -}}
 
 {{/* The API version of the policy that injects relays. Empty if Kubernetes has none. Offline, Helm
-     knows only the version of Kubernetes, and no kinds. */}}
+     knows only the version of Kubernetes, and no kinds. If it is given none, it assumes a recent one
+     that ends in .0, so such a version proves nothing. */}}
 {{- define "standby.relaySidecarApiVersion" -}}
 {{- $kinds := .Capabilities.APIVersions -}}
-{{- if or ($kinds.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy") (semverCompare ">=1.36.0-0" .Capabilities.KubeVersion.Version) -}}
+{{- $version := .Capabilities.KubeVersion.Version -}}
+{{- $isRecent := and (semverCompare ">=1.36.0-0" $version) (not (regexMatch "^v[0-9]+[.][0-9]+[.]0$" $version)) -}}
+{{- if or ($kinds.Has "admissionregistration.k8s.io/v1/MutatingAdmissionPolicy") $isRecent -}}
 v1
 {{- else if $kinds.Has "admissionregistration.k8s.io/v1beta1/MutatingAdmissionPolicy" -}}
 v1beta1

@@ -365,6 +365,18 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbyQuotaFillingUp", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
+  - name: a client's certificate
+    interval: 1m
+    input_series:
+      - series: 'standby_node_expiring_client_certificates{cluster_name="bad"}'
+        values: 1x20
+      - series: 'standby_node_expiring_client_certificates{cluster_name="good"}'
+        values: 0x20
+    promql_expr_test:
+      - eval_time: 16m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyClientCertificateExpiring", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
   - name: a tenant's quota
     interval: 1m
     input_series:

@@ -1,13 +1,13 @@
 //! Three members of etcd with default timeouts and mutual TLS, on the hosts of a network like that of
 //! the local Kubernetes.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use standby_testkit::Certificates;
 use tempfile::TempDir;
 
 use standby_e2e::cluster::layout::{HOSTS, Layout};
-use standby_e2e::cluster::network;
+use standby_e2e::cluster::{Cluster, cgroup, network};
 use standby_e2e::command::poll_until;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::etcd::{self, Member};
@@ -23,6 +23,8 @@ pub(crate) struct Members {
     /// The members, in the order of [`HOSTS`].
     pub processes: Vec<Member>,
     client_tls: Tls,
+    /// For each member, the `cgroup.procs` files that it joins.
+    cgroups: Vec<Vec<PathBuf>>,
     _certificates: Certificates,
     _data: TempDir,
 }
@@ -52,10 +54,32 @@ impl Members {
         Ok(Self {
             layout,
             processes,
+            cgroups: Vec::new(),
             client_tls: read_tls(&certificates.for_node("client").map_err(failed)?)?,
             _certificates: certificates,
             _data: data,
         })
+    }
+
+    /// Gives each member the share of the CPUs that a pod with this request has on a host of `cluster`.
+    pub fn run_like_pods(&mut self, cluster: &Cluster, millicores: usize) -> Result<()> {
+        for host in HOSTS {
+            let name = format!("{}/kubepods/burstable/etcd", cluster.host(host).node());
+            self.cgroups.push(cgroup::create(&name)?);
+            cgroup::request_cpu(&name, millicores)?;
+        }
+        self.join_cgroups()
+    }
+
+    /// Call this after a member was started.
+    pub fn join_cgroups(&self) -> Result<()> {
+        for (member, files) in self.processes.iter().zip(&self.cgroups) {
+            let Some(pid) = member.pid() else { continue };
+            for file in files {
+                std::fs::write(file, pid.to_string()).map_err(Error::file("write", file))?;
+            }
+        }
+        Ok(())
     }
 
     pub fn name(&self, index: usize) -> String {
@@ -121,6 +145,7 @@ impl Members {
                 member.start()?;
             }
         }
+        self.join_cgroups()?;
         self.leader().await
     }
 }

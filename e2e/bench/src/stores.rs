@@ -118,11 +118,14 @@ pub(crate) trait Store {
     async fn heal(&mut self) -> Result<()>;
 }
 
+/// The CPU request of the nodes in the README.
+pub(crate) const RECOMMENDED_MILLICORES: usize = 500;
+
 /// A benchmark that runs on any store.
 pub(crate) trait Comparison {
-    /// The CPU request of each node and relay, in place of their defaults.
-    fn cpu_request(&self) -> Option<&str> {
-        None
+    /// The CPU request of each node and of each member of etcd, in millicores. A relay has half of it.
+    fn cpu_request(&self) -> usize {
+        RECOMMENDED_MILLICORES
     }
 
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()>;
@@ -140,7 +143,10 @@ pub(crate) trait Comparison {
         }
         for &name in names {
             if name == StoreName::Etcd {
-                let measure = async |members: &mut Members| self.measure(name, members).await;
+                let measure = async |members: &mut Members| {
+                    members.run_like_pods(cluster, self.cpu_request())?;
+                    self.measure(name, members).await
+                };
                 Box::pin(with_members(cluster, progress, measure)).await?;
             } else {
                 let namespace = cluster.api.namespace("bench-store").await?;
@@ -187,7 +193,7 @@ impl<'a> StandbyStore<'a> {
         cluster: &'a Cluster,
         namespace: &str,
         name: StoreName,
-        cpu: Option<&str>,
+        millicores: usize,
     ) -> Result<Self> {
         let (address, relay) = match name {
             StoreName::Relay => (Address::Relay, RELAY),
@@ -197,14 +203,13 @@ impl<'a> StandbyStore<'a> {
         let manifest = unthrottled_manifest("db") + relay;
         let mut manifest: serde_json::Value = serde_yaml::from_str(&manifest)?;
         manifest["spec"]["storage"]["size"] = "4Gi".into();
-        if let Some(cpu) = cpu {
-            let resources = json!({"requests": {"cpu": cpu}});
-            if let Some(relay) = manifest["spec"].get_mut("relay") {
-                let container = json!({"name": "relay", "resources": resources});
-                relay["podTemplate"] = json!({"spec": {"containers": [container]}});
-            }
-            manifest["spec"]["resources"] = resources;
+        let requests = |millicores| json!({"requests": {"cpu": format!("{millicores}m")}});
+        if let Some(relay) = manifest["spec"].get_mut("relay") {
+            let container = json!({"name": "relay", "resources": requests(millicores / 2)});
+            relay["podTemplate"] = json!({"spec": {"containers": [container]}});
         }
+        manifest["spec"]["resources"] = requests(millicores);
+        manifest["spec"]["resources"]["limits"] = json!({"memory": "1Gi"});
         let store = Self {
             db: Database::apply(cluster, namespace, &serde_yaml::to_string(&manifest)?).await?,
             address,
@@ -336,7 +341,8 @@ impl Store for Members {
             .processes
             .iter_mut()
             .filter(|member| member.pid().is_none());
-        Ok(killed.try_for_each(standby_e2e::etcd::Member::start)?)
+        killed.try_for_each(standby_e2e::etcd::Member::start)?;
+        Ok(self.join_cgroups()?)
     }
 
     async fn heal(&mut self) -> Result<()> {

@@ -118,6 +118,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
     options.helm_upgrade(&dry_run).await?;
     step.done();
     if options.binaries.is_none() {
+        check_registry(options, progress).await?;
         let mut names = vec![OPERATOR, NODE];
         names.extend((!options.no_plugin).then_some(PLUGIN));
         cargo::compile(Profile::Release, images::PACKAGES, &names, progress).await?;
@@ -194,6 +195,33 @@ fn selectors(hosts: &str, operator: &str, node: &str) -> Result<Vec<String>> {
         format!(r"--set-string=nodeSelector.kubernetes\.io/arch={operator}"),
         format!("--set-string=nodeImage.architecture={node}"),
     ])
+}
+
+/// Checks, before a long build, that the registry answers and accepts the credentials. It writes
+/// nothing, so a missing permission to push shows only later.
+async fn check_registry(options: &Options, progress: &Progress) -> Result<()> {
+    let step = progress.step(&format!("checking the registry {}", options.registry));
+    let mut list = Command::new("skopeo");
+    list.arg("list-tags")
+        .args(options.insecure_registry.then_some("--tls-verify=false"))
+        .arg(format!("docker://{}/{OPERATOR}", options.registry));
+    if let Err(error) = command::output(list, COMMAND_TIMEOUT).await {
+        let error = error.to_string();
+        // The repository need not exist yet, and some registries deny the access to such a one.
+        let is_answer = [
+            "404",
+            "403",
+            "name unknown",
+            "not known",
+            "not found",
+            "denied",
+        ];
+        ensure(is_answer.iter().any(|word| error.contains(word)), || {
+            push_failure(&error, &options.registry)
+        })?;
+    }
+    step.done();
+    Ok(())
 }
 
 /// Pushes one image and returns its tag. The tag depends on the contents, so that a new build

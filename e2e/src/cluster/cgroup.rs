@@ -85,9 +85,9 @@ pub fn limit_memory(name: &str, process: u32, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Gives the cgroup `name` the weight that the kubelet gives a pod which requests `cpus`.
-pub fn request_cpus(name: &str, cpus: usize) -> Result<()> {
-    let shares = 1_024 * cpus;
+/// Gives the cgroup `name` the weight that the kubelet gives a pod which requests `millicores`.
+pub fn request_cpu(name: &str, millicores: usize) -> Result<()> {
+    let shares = (1_024 * millicores / 1_000).max(2);
     let (hierarchy, file, weight) = if is_unified() {
         ("", "cpu.weight", 1 + (shares - 2) * 9_999 / 262_142)
     } else {

@@ -26,7 +26,7 @@ pub fn busy_neighbor(host: Host) -> Result<FaultGuard> {
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let name = format!("{}/kubepods/burstable/neighbor", host.node());
     let memberships = cgroup::create(&name)?;
-    cgroup::request_cpus(&name, cpus)?;
+    cgroup::request_cpu(&name, 1_000 * cpus)?;
     let mut loops = Vec::new();
     for _ in 0..LOOPS_PER_CPU * cpus {
         let shell = Command::new("sh")

@@ -135,6 +135,10 @@ impl Store {
             || has_any(&["status code: 401", "status code: 403", "Permission denied"])
         {
             (ACCESS_DENIED, "access is denied")
+        } else if has_any(&identity::TOKEN_REQUESTS)
+            && has_any(&["status code: 400", "status code: 404"])
+        {
+            (ACCESS_DENIED, "the platform gave no credentials")
         } else if has_any(&["status code: 404"]) {
             (BUCKET_NOT_FOUND, "the bucket does not exist")
         } else {

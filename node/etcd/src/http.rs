@@ -85,7 +85,8 @@ impl HttpApi {
     pub async fn handle<B>(&self, request: &Request<B>) -> Response<Body> {
         let path = request.uri().path().to_owned();
         let query = Query::of(request.uri().query());
-        let get = request.method() == Method::GET;
+        let get = request.method() == Method::GET
+            || (request.method() == Method::HEAD && path == "/metrics");
         self.route(&path, get, &query).await
     }
 

@@ -1,6 +1,7 @@
 //! Metrics of requests, client traffic and the database's size, under etcd's names.
 
 mod grpc;
+mod messages;
 mod tenants;
 
 use std::sync::LazyLock;
@@ -49,8 +50,10 @@ pub(crate) fn count_traffic(
 pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
     registry.register(Box::new(TRAFFIC.sent.clone()))?;
     registry.register(Box::new(TRAFFIC.received.clone()))?;
-    registry.register(Box::new(counters::PUTS.clone()))?;
-    registry.register(Box::new(counters::DELETES.clone()))?;
+    for counter in counters::ALL {
+        registry.register(Box::new(IntCounter::clone(counter)))?;
+    }
+    register_progress(node, registry)?;
     tenants::register(node, registry)?;
     let minor = ETCD_CLUSTER_VERSION.trim_end_matches(".0");
     for (name, label, version) in [
@@ -62,11 +65,8 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         gauge.set(1);
         registry.register(Box::new(gauge))?;
     }
-    let gauge = |name: &str, help: &str, value: fn(&Node<R>) -> u64| {
-        let node = node.clone();
-        let sample = Box::new(move || value(&node) as f64);
-        registry.register(Box::new(PullingGauge::new(name, help, sample)?))
-    };
+    let gauge =
+        |name, help, value: fn(&Node<R>) -> u64| register_gauge(node, registry, name, help, value);
     gauge("etcd_debugging_mvcc_keys_total", "Existing keys.", |node| {
         node.view().key_count()
     })?;
@@ -116,4 +116,54 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         "The quota, which is infinite if there is none.",
         Box::new(quota),
     )?))
+}
+
+/// Registers the node's role, and its positions in the log and in the history.
+fn register_progress<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
+    let gauge =
+        |name, help, value: fn(&Node<R>) -> u64| register_gauge(node, registry, name, help, value);
+    gauge("etcd_server_is_leader", "1 on the primary.", |node| {
+        node.role().role.is_primary().into()
+    })?;
+    gauge(
+        "etcd_server_proposals_committed_total",
+        "The commit index.",
+        |node| node.replication().status().commit.index.0,
+    )?;
+    gauge(
+        "etcd_server_proposals_applied_total",
+        "The applied index.",
+        |node| node.view().applied().index.0,
+    )?;
+    gauge(
+        "etcd_server_proposals_pending",
+        "Log entries that are not known to be committed.",
+        |node| {
+            let status = node.replication().status();
+            status.last.index.0.saturating_sub(status.commit.index.0)
+        },
+    )?;
+    gauge(
+        "etcd_debugging_mvcc_current_revision",
+        "The current revision.",
+        |node| node.view().current_revision().unsigned_abs(),
+    )?;
+    gauge(
+        "etcd_debugging_mvcc_compact_revision",
+        "The compacted revision, or 0.",
+        |node| node.view().compacted_revision().max(0).unsigned_abs(),
+    )
+}
+
+#[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
+fn register_gauge<R: Replication<Outcome>>(
+    node: &Node<R>,
+    registry: &Registry,
+    name: &str,
+    help: &str,
+    value: fn(&Node<R>) -> u64,
+) -> Result<()> {
+    let node = node.clone();
+    let sample = Box::new(move || value(&node) as f64);
+    registry.register(Box::new(PullingGauge::new(name, help, sample)?))
 }

@@ -19,6 +19,7 @@ mod frame_cursor;
 mod front;
 mod gzip;
 mod ha;
+mod half_close;
 mod handshakes;
 mod listen;
 pub(crate) mod messages;

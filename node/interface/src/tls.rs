@@ -1,6 +1,7 @@
 //! Reads TLS files and verifies client certificates, for the node and for its interfaces.
 
 pub mod certificate;
+pub mod expiry;
 mod mismatch;
 mod pem;
 mod provider;

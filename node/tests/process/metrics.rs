@@ -34,6 +34,67 @@ async fn client_port_serves_current_metrics() {
     assert_eq!(value("standby_node_epoch"), epoch);
     assert!(value("standby_node_commit_index") > 0);
     assert!(value("standby_node_disk_free_bytes") > 0);
+    assert_eq!(value("etcd_server_is_leader"), 1);
+    assert_eq!(value("etcd_debugging_mvcc_current_revision"), 2);
+    assert_eq!(
+        value("etcd_server_proposals_applied_total"),
+        value("standby_node_applied_index")
+    );
+}
+
+#[tokio::test]
+async fn probes_may_use_head_or_close_their_side_early() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let cluster = start::<Client>(2).await;
+    let (client_port, probe_port) = (
+        cluster.node(0).client_address(),
+        cluster.node(0).probe_address(),
+    );
+    for (address, path) in [
+        (&client_port, "/health"),
+        (&client_port, "/metrics"),
+        (&probe_port, "/livez"),
+    ] {
+        let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+        let request = format!("GET {path} HTTP/1.1\r\nHost: db\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut response = String::new();
+        let read = tokio::time::timeout(
+            Duration::from_secs(10),
+            stream.read_to_string(&mut response),
+        );
+        read.await.expect("the node closes the connection").unwrap();
+        let (headers, body) = response.split_once("\r\n\r\n").expect(path);
+        assert!(headers.starts_with("HTTP/1.1 200"), "{headers}");
+        assert!(
+            headers.contains(&format!("content-length: {}", body.len())),
+            "{headers}"
+        );
+    }
+    for (path, status) in [("metrics", "200"), ("health", "405"), ("other", "404")] {
+        let mut curl = tokio::process::Command::new("curl");
+        curl.args([
+            "--head",
+            "--http2-prior-knowledge",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "10",
+        ]);
+        let output = curl
+            .arg(format!("http://{client_port}/{path}"))
+            .output()
+            .await
+            .unwrap();
+        assert!(
+            output.status.success()
+                && output
+                    .stdout
+                    .starts_with(format!("HTTP/2 {status}").as_bytes()),
+            "{output:?}"
+        );
+    }
 }
 
 /// The series that the dashboards and alerts of etcd's mixin query, except `up`.

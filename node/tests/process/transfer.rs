@@ -316,7 +316,10 @@ fn a_rerun_notices_a_blob_of_the_same_size_with_other_contents() {
 const SECRET: &str = "the text of a form that must be erased";
 
 fn has_secret(directory: &Path) -> bool {
-    let grep = Command::new("grep").args(["-rqF", SECRET]).arg(directory).status();
+    let grep = Command::new("grep")
+        .args(["-rqF", SECRET])
+        .arg(directory)
+        .status();
     let code = grep.expect("grep runs").code();
     assert!(matches!(code, Some(0 | 1)));
     code == Some(0)
@@ -331,18 +334,33 @@ async fn a_copy_of_a_packed_database_has_nothing_of_what_was_deleted() {
     let id = client.begin();
     client.store(id, (Oid::ROOT, Tid::ZERO, &page(SECRET)));
     let attachment = (Oid(1), Tid::ZERO, &b"cZODB.blob\nBlob\n.N."[..]);
-    client.store_blob(id, attachment, SECRET.as_bytes()).await.unwrap();
+    client
+        .store_blob(id, attachment, SECRET.as_bytes())
+        .await
+        .unwrap();
     client.vote(id).await.unwrap();
     let written = client.finish(id).await.unwrap();
-    client.commit(&[(Oid::ROOT, written, &page("kept"))]).await.unwrap();
+    client
+        .commit(&[(Oid::ROOT, written, &page("kept"))])
+        .await
+        .unwrap();
 
     let workspace = Workspace::new();
     let server = cluster.node(0).client_address();
-    workspace.run(&format!("pack --days 0 --server {server}")).unwrap();
+    workspace
+        .run(&format!("pack --days 0 --server {server}"))
+        .unwrap();
     assert!(has_secret(cluster.node(0).data_dir()), "the log has it");
-    workspace.run(&format!("export out.fs --server {server}")).unwrap();
+    workspace
+        .run(&format!("export out.fs --server {server}"))
+        .unwrap();
     workspace.run("import out.fs --data-dir data").unwrap();
-    assert!(workspace.run("check --data-dir data").unwrap().contains("no problems"));
+    assert!(
+        workspace
+            .run("check --data-dir data")
+            .unwrap()
+            .contains("no problems")
+    );
     assert!(!has_secret(&workspace.path("")));
 }
 

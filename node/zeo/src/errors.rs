@@ -6,7 +6,7 @@ use standby_core::texts::zeo::{
     CONFLICT_ERROR, POS_KEY_ERROR, READ_ONLY_ERROR, STORAGE_ERROR, TRANSACTION_ERROR, TYPE_ERROR,
 };
 use standby_interface::{Limit, ReplicationError, rate_limited};
-use standby_zeo_protocol::{Exception, Oid, Value};
+use standby_zeo_protocol::{Exception, Oid, Tid, Value};
 use standby_zeo_store::StoreError;
 
 use crate::commit::{Conflict, Refusal};

@@ -143,11 +143,19 @@ pub struct Store {
     /// Checksum header of S3 uploads. None: no header. SHA256: required by buckets with Object Lock.
     #[serde(default)]
     pub checksum: Checksum,
+    /// Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), regex(pattern = "^(AES256|aws:kms|aws:kms:dsse)$"))]
+    pub server_side_encryption: Option<String>,
+    /// ID or ARN of the KMS key for serverSideEncryption. Defaults to the key that AWS manages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2048))]
+    pub kms_key_id: Option<String>,
     /// Secret with static credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::backup::secret_reference")]
     pub credentials_secret: Option<LocalObjectReference>,
-    /// Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+    /// Gets credentials from the cloud, for the pods' ServiceAccount.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub workload_identity: Option<WorkloadIdentity>,
     /// Secret whose key ca.crt holds further CAs to trust for the endpoint.
@@ -200,6 +208,10 @@ pub enum Checksum {
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct WorkloadIdentity {
+    /// An existing ServiceAccount to use. Without it, the operator creates one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
     /// Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::annotation_map")]
@@ -297,6 +309,8 @@ impl Store {
             region: None,
             addressing: None,
             checksum: Checksum::default(),
+            server_side_encryption: None,
+            kms_key_id: None,
             credentials_secret: None,
             workload_identity: None,
             ca_secret: None,

@@ -212,7 +212,7 @@ pub struct Sidecar {
     /// The DNS domain of the Kubernetes cluster.
     #[arg(long, default_value = "cluster.local", value_name = "DOMAIN")]
     pub cluster_domain: String,
-    /// Add the nodes' pull secrets. The pod then no longer inherits those of its service account.
+    /// Add the nodes' pull secrets even if a service account has some, which the pod then no longer inherits.
     #[arg(long)]
     pub pull_secrets: bool,
     /// The sidecar's CPU request and limit, such as 250m.

@@ -48,6 +48,18 @@ pub(crate) async fn run<W: Write>(
     if args.clean_up {
         return report.finish();
     }
+    if let Some(model) = &model {
+        let left_out = manifests::left_out(model, &manifest).join(", ");
+        let finding = if left_out.is_empty() {
+            Finding::passed("the scratch cluster has the settings that affect a failover")
+        } else {
+            Finding::warning(
+                format!("these settings are not copied: {left_out}"),
+                "try a switchover of the cluster itself too",
+            )
+        };
+        report.record(Check::Settings, Ok(finding))?;
+    }
 
     // From here on, a signal must not end the process before the cluster is removed.
     let mut interruption = std::pin::pin!(interrupted());

@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use k8s_openapi::api::core::v1::{Container, LocalObjectReference, Pod};
+use k8s_openapi::api::core::v1::{Container, LocalObjectReference, Pod, ServiceAccount};
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ pub(crate) async fn print<W: Write>(
     }
     let mut pod = json!({"initContainers": containers, "hostAliases": aliases});
     if !pull_secrets.is_empty() {
-        if args.pull_secrets {
+        if args.pull_secrets || !may_inherit_pull_secrets(client).await {
             pod["imagePullSecrets"] = json!(pull_secrets);
         } else {
             ProgressLine::new(true).show("note: the nodes use a pull secret; if the pod has none for their image, add --pull-secrets");
@@ -117,6 +117,19 @@ pub(crate) async fn print<W: Write>(
         Format::Json => output.write(&format!("{patch:#}\n")),
         Format::Text | Format::Yaml => output.write(&serde_yaml::to_string(&patch)?),
     }
+}
+
+/// Whether the pod may get pull secrets from its service account. It would lose those if the patch
+/// gave it any of its own.
+async fn may_inherit_pull_secrets(client: &ApiClient) -> bool {
+    let accounts: Api<ServiceAccount> = Api::namespaced(client.kube.clone(), &client.namespace);
+    let call = ApiCall::new("list", "serviceaccounts", Some(&client.namespace));
+    let listed = with_timeout(API_CALL_MS, call, accounts.list(&ListParams::default())).await;
+    !listed.is_ok_and(|accounts| {
+        accounts
+            .iter()
+            .all(|account| account.image_pull_secrets.is_none())
+    })
 }
 
 /// A node's container and pull secrets. The relay is a command of that image.

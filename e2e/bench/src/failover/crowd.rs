@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::Options;
 use crate::save;
-use crate::stores::{Comparison, Fault, SPARED, Store, StoreName};
+use crate::stores::{Comparison, Fault, RECOMMENDED_MILLICORES, SPARED, Store, StoreName};
 use standby_e2e::cluster::Cluster;
 use standby_e2e::cluster::host::Host;
 use standby_e2e::faults::busy_neighbor;
@@ -49,9 +49,9 @@ pub(super) struct CrowdOptions {
     /// With --clients, a neighbor uses all CPUs of the clients' host from just before each fault.
     #[arg(long, requires = "clients")]
     neighbor: bool,
-    /// With --clients, the CPU request of each node and relay, such as 500m. Default: the operator's.
-    #[arg(long, value_name = "QUANTITY", requires = "clients")]
-    cpu_request: Option<String>,
+    /// With --clients, the CPU request of each node and member. A relay gets half of it.
+    #[arg(long, value_name = "MILLICORES", default_value_t = RECOMMENDED_MILLICORES, requires = "clients")]
+    cpu_request: usize,
 }
 
 #[derive(Serialize)]
@@ -99,8 +99,8 @@ pub(super) async fn run(
 }
 
 impl Comparison for Bench<'_> {
-    fn cpu_request(&self) -> Option<&str> {
-        self.options.crowd.cpu_request.as_deref()
+    fn cpu_request(&self) -> usize {
+        self.options.crowd.cpu_request
     }
 
     async fn measure(&mut self, name: StoreName, store: &mut impl Store) -> Result<()> {

@@ -85,7 +85,7 @@ pub(super) async fn run(
                 flags.extend(node.map(|_| "--tenant-quota-bytes=16Mi".to_owned()));
             }
             let work = async |members: &[Server], groups: &[Cgroup]| {
-                let (alone, beside) = measure(&members[1].url, noise, options).await?;
+                let (alone, beside) = Box::pin(measure(&members[1].url, noise, options)).await?;
                 let kills = groups.iter().map(Cgroup::oom_kills).sum::<Result<u64>>()?;
                 Ok(Case {
                     system,
@@ -154,9 +154,9 @@ async fn measure(url: &str, noise: Noise, options: &Options) -> Result<(Seen, Se
             token: login.token().to_owned(),
         })
     };
-    let (quiet, noisy) = (log_in("quiet").await?, log_in("noisy").await?);
+    let (quiet, neighbor) = (log_in("quiet").await?, log_in("noisy").await?);
     let alone = quiet.observe(ALONE).await?;
-    let _running = noisy.make(noise);
+    let _running = neighbor.make(noise);
     Ok((
         alone,
         quiet.observe(Duration::from_secs(options.seconds)).await?,

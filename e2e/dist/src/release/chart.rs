@@ -16,7 +16,7 @@ use standby_e2e_base::{command, paths};
 const OLDEST_KUBERNETES: &str = "--kube-version=1.30.0";
 /// Selects what a Kubernetes with `MutatingAdmissionPolicy` gets in addition.
 const SIDECAR_POLICIES: [&str; 3] = [
-    "--kube-version=1.36.0",
+    "--kube-version=1.36.1",
     "--show-only=templates/relaysidecar.yaml",
     "--show-only=templates/relaysidecarchecks.yaml",
 ];

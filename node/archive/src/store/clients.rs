@@ -32,6 +32,11 @@ pub(super) fn build(
     let url = options.url.as_deref().filter(|url| !url.is_empty());
     let url = url.ok_or_else(|| Error::configuration("--url is required"))?;
     let (scheme, rest) = url.split_once("://").unwrap_or(("file", url));
+    if options.server_side_encryption.is_some() && scheme != "s3" {
+        return Err(Error::configuration(
+            "--server-side-encryption needs an s3:// URL",
+        ));
+    }
     if options.addressing == Addressing::VirtualHosted && scheme != "s3" {
         let message = format!("--addressing virtual-hosted needs s3://, but --url is {url:?}");
         return Err(Error::configuration(message));
@@ -239,6 +244,17 @@ impl Cloud<'_> {
         }
         if self.options.checksum == Checksum::Sha256 {
             builder = builder.with_checksum_algorithm(aws::Checksum::SHA256);
+        }
+        for (key, value) in [
+            (
+                "aws_server_side_encryption",
+                &self.options.server_side_encryption,
+            ),
+            ("aws_sse_kms_key_id", &self.options.kms_key_id),
+        ] {
+            if let Some(value) = value {
+                builder = builder.with_config(key.parse().map_err(Error::configuration)?, value);
+            }
         }
         if self.options.addressing == Addressing::VirtualHosted {
             builder = self.virtual_hosted(builder)?;

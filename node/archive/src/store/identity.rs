@@ -3,6 +3,14 @@
 
 use super::StoreOptions;
 
+/// Words by which the library's error shows that it is about credentials, and not about the bucket.
+pub(super) const TOKEN_REQUESTS: [&str; 4] = [
+    "token request",
+    "AssumeRoleWithWebIdentity",
+    "/v1/credentials",
+    "/iam/security-credentials",
+];
+
 /// Describes the source of the credentials, or returns `None` if they are static. `is_set` says
 /// whether an environment variable exists.
 pub(super) fn source(

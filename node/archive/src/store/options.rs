@@ -49,6 +49,14 @@ pub struct StoreOptions {
     #[arg(long, value_enum, ignore_case = true, default_value_t)]
     pub checksum: Checksum,
 
+    /// The encryption header of S3 uploads, for policies that demand one.
+    #[arg(long, value_name = "ALGORITHM", value_parser = ["AES256", "aws:kms", "aws:kms:dsse"])]
+    pub server_side_encryption: Option<String>,
+
+    /// The ID or ARN of the KMS key for that encryption.
+    #[arg(long, value_name = "KEY", requires = "server_side_encryption")]
+    pub kms_key_id: Option<String>,
+
     /// Directory with credentials as files. S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
     /// optionally AWS_SESSION_TOKEN. GCS: service-account.json. Azure: AZURE_STORAGE_ACCOUNT, and
     /// AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN. Default: the environment variables of those

@@ -18,6 +18,7 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
 
+use super::messages::counted;
 use crate::call;
 use crate::listing::ListingBody;
 
@@ -85,6 +86,8 @@ struct Method {
     labels: [&'static str; 3],
     started: IntCounter,
     succeeded: IntCounter,
+    received: IntCounter,
+    sent: IntCounter,
     /// Created on first use, because a histogram has many series.
     duration: OnceLock<Histogram>,
     all_handled: IntCounterVec,
@@ -125,6 +128,16 @@ impl<S> Measured<S> {
                 .buckets(exponential_buckets(0.000_125, 2.0, 17)?),
             &["grpc_type", "grpc_service", "grpc_method"],
         )?;
+        let messages = |name, help| {
+            IntCounterVec::new(
+                Opts::new(name, help),
+                &["grpc_type", "grpc_service", "grpc_method"],
+            )
+        };
+        let received = messages("grpc_server_msg_received_total", "Messages received.")?;
+        let sent = messages("grpc_server_msg_sent_total", "Messages sent.")?;
+        registry.register(Box::new(received.clone()))?;
+        registry.register(Box::new(sent.clone()))?;
         registry.register(Box::new(started.clone()))?;
         registry.register(Box::new(handled.clone()))?;
         registry.register(Box::new(durations.clone()))?;
@@ -136,6 +149,8 @@ impl<S> Measured<S> {
                 labels: [kind, service, method],
                 started: started.with_label_values(&[kind, service, method]),
                 succeeded: handled.with_label_values(&[kind, service, method, "OK"]),
+                received: received.with_label_values(&[kind, service, method]),
+                sent: sent.with_label_values(&[kind, service, method]),
                 duration: OnceLock::new(),
                 all_handled: handled.clone(),
                 all_durations: durations.clone(),
@@ -152,9 +167,9 @@ impl<S> Measured<S> {
     }
 }
 
-impl<S, B> Service<Request<B>> for Measured<S>
+impl<S> Service<Request<Body>> for Measured<S>
 where
-    S: Service<Request<B>, Response = Response<Body>, Future: Unpin>,
+    S: Service<Request<Body>, Response = Response<Body>, Future: Unpin>,
 {
     type Response = S::Response;
     type Error = S::Error;
@@ -164,9 +179,16 @@ where
         self.service.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let path = request.uri().path();
         let method = self.methods.iter().find(|method| method.path == path);
+        match method {
+            Some(method) if method.labels[0] == BIDI_STREAM => {
+                request = request.map(|body| counted(body, method.received.clone()));
+            }
+            Some(method) => method.received.inc(),
+            None => {}
+        }
         let traced = || request.extensions().get().cloned();
         Measuring {
             call: method.map(|method| Call::start(method, traced())),
@@ -257,12 +279,21 @@ where
         // The headers have a status only if the call failed before its first message.
         match code_in(response.headers()) {
             Some(code) => call.end(code),
-            None if call.method.is_unary() => call.end(Code::Ok),
-            // The listing replaces this body, which is then never read.
-            None if response.extensions().get::<ListingBody>().is_some() => call.end(Code::Ok),
+            // A listing replaces this body, which is then never read.
+            None if call.method.is_unary()
+                || response.extensions().get::<ListingBody>().is_some() =>
+            {
+                call.method.sent.inc();
+                call.end(Code::Ok);
+            }
             None => {
-                let call = Some(call);
-                let response = response.map(|inner| Body::new(Measuring { inner, call }));
+                let response = response.map(|body| {
+                    let inner = counted(body, call.method.sent.clone());
+                    Body::new(Measuring {
+                        inner,
+                        call: Some(call),
+                    })
+                });
                 return Poll::Ready(Ok(response));
             }
         }

@@ -126,7 +126,10 @@ impl EndpointTls {
             .map(|chain| Peer::from((self.identify)(chain)));
         let stream = GrowingTlsBuffer::new(stream, memory.clone());
         let stream: Box<dyn Stream> = match chain {
-            Some(chain) => Box::new(self.trust.guard(stream, chain)),
+            Some(chain) if peer.as_ref().is_some_and(Peer::is_node) => {
+                Box::new(self.trust.guard(stream, chain))
+            }
+            Some(chain) => Box::new(self.trust.guard(stream, chain).with_expiry_warning()),
             None => Box::new(stream),
         };
         Ok(Established {

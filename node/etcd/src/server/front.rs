@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
-use http::{Request, Response};
+use http::{Method, Request, Response, Version};
 use tonic::body::Body;
 use tower::Service;
 
@@ -44,6 +44,19 @@ impl<S: Handler> Service<Request<Body>> for Front<S> {
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if request.method() != Method::HEAD || request.version() != Version::HTTP_2 {
+            return self.route(request);
+        }
+        // The library leaves out the body only in HTTP/1.
+        let response = self.route(request);
+        Either::Right(Box::pin(async {
+            Ok(response.await?.map(|_| Body::empty()))
+        }))
+    }
+}
+
+impl<S: Handler> Front<S> {
+    fn route(&mut self, request: Request<Body>) -> <Self as Service<Request<Body>>>::Future {
         let path = request.uri().path();
         let is_json = Gateway::serves(path);
         let is_served = match self.traffic {

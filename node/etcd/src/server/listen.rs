@@ -30,6 +30,7 @@ use super::connections::{CloseSignals, Generation};
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
 use super::fallback::{FallbackRoute, SharedFallback, requested_host};
+use super::half_close::HalfClose;
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
@@ -221,7 +222,7 @@ impl<S: Handler> Connection<S> {
         };
         match handshake {
             Ok(established) if self.admit_user(established.peer.as_ref()) => {
-                self.serve_http(established, generation).await
+                self.serve_http(established, generation).await;
             }
             // gRPC clients back off, because the connection closes before the server's first frame.
             Ok(_) => Limit::TenantShare.record(self.address),
@@ -286,7 +287,7 @@ impl<S: Handler> Connection<S> {
             let service = fallback.service(server_name.get()).unwrap_or(&service);
             respond(service, &calls, request, Arc::clone(&on_reject))
         });
-        let io = call::Throttled::new(crate::metrics::count_traffic(io), &shared);
+        let io = call::Throttled::new(crate::metrics::count_traffic(HalfClose::new(io)), &shared);
         let (reader, writer) = tokio::io::split(io);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let writer = Coalescing::new(writer, self.server.memory.clone());

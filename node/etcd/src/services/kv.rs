@@ -24,6 +24,7 @@ use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, RangeStreamResponse, TxnRequest, TxnResponse,
 };
+use crate::state::counters;
 use crate::state::{
     Outcome, deleted_range, has_revision_filters, is_key_order, is_read_only, is_serializable,
     replaced_range,
@@ -141,6 +142,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
             self.node.check_primary()?;
         }
         validate::range(&request)?;
+        counters::RANGES.inc();
         self.read_range(&who, &request, Delivery::OneMessage).await
     }
 
@@ -152,6 +154,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let (who, request) = Credentials::split(request);
         self.node.check_primary()?;
         validate::range(&request)?;
+        counters::RANGES.inc();
         if !is_key_order(&request) {
             let text = "RangeStream does not support custom sort orders";
             return Err(Status::unimplemented(text));
@@ -234,6 +237,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let (who, mut request) = Credentials::split(request);
         let limits = self.node.limits();
         validate::txn(&request, limits.txn_ops)?;
+        counters::TRANSACTIONS.inc();
         let rule = |access: Access<'_>| access.txn(&request, &|_| None);
         let caller = if is_read_only(&request) {
             self.node.authorize(&who, rule).await?

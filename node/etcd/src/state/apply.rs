@@ -9,6 +9,7 @@ use standby_core::{Entry, EntryKind, Epoch, NewHistory, Position};
 use standby_interface::MachineError;
 
 use super::core::Sweep;
+use super::counters;
 use super::index::{SweepBounds, Swept};
 use super::ledger::{self, Stored};
 use super::responses::Responses;
@@ -302,6 +303,7 @@ impl EtcdState {
                 }
             }
         }
+        counters::COMPACTED.inc_by(dropped.len() as u64);
         for rev in dropped {
             group.batch.remove(records::record_key(rev));
         }
@@ -400,6 +402,8 @@ fn revoke(mut txn: WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<Lea
         txn.delete_range(&key, &[])?;
     }
     txn.remove_lease(request.id);
+    counters::LEASES_REVOKED.inc();
+    counters::LEASES_EXPIRED.inc_by(request.expired.into());
     let revision = txn.finish();
     Ok((
         Ok(LeaseRevokeResponse {
@@ -425,6 +429,7 @@ fn grant(
         return Err(EtcdError::LeaseExists);
     }
     txn.grant_lease(id, ttl_s, granted_index);
+    counters::LEASES_GRANTED.inc();
     Ok(LeaseGrantResponse {
         header: txn::header(txn.base()),
         id,

@@ -18,6 +18,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::expiry::{self, InUse};
+
 /// The open connections of a port. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Trust {
@@ -75,7 +77,11 @@ impl Trust {
         if verifier.is_some_and(|verifier| !client.passes(&*verifier)) {
             client.withdraw();
         }
-        Guarded { stream, client }
+        Guarded {
+            stream,
+            client,
+            watched: None,
+        }
     }
 
     /// Closes the connections that `verifier` refuses. It checks a signature for each distinct chain,
@@ -108,9 +114,21 @@ impl Trust {
 pub struct Guarded<S> {
     stream: S,
     client: Arc<Client>,
+    watched: Option<Arc<InUse>>,
 }
 
 impl<S: Unpin> Guarded<S> {
+    /// Also warns before the certificate expires, for a client that may not renew it by itself.
+    #[must_use]
+    pub fn with_expiry_warning(mut self) -> Self {
+        self.watched = self
+            .client
+            .chain
+            .first()
+            .and_then(|leaf| expiry::watch(leaf));
+        self
+    }
+
     fn if_trusted(&mut self) -> io::Result<Pin<&mut S>> {
         if self.client.is_withdrawn.load(Ordering::Acquire) {
             let message = "the client's certificate is no longer trusted";

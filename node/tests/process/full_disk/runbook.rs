@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use etcd_client::{Client as Etcd, CompactionOptions, DeleteOptions};
 use rand::rngs::StdRng;
-use rand::{RngExt as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 use standby_store::disk::disk_space;
 use standby_testkit::{LoopbackCluster, Tmpfs};
 use standby_zeo_protocol::{Oid, Tid};
@@ -45,7 +45,9 @@ impl SmallCluster {
 
     async fn assert_freed_without_restart(&self) {
         for at in 0..3 {
-            let freed = self.nodes.wait(at, "free space", |report| !report.disk_full);
+            let freed = self
+                .nodes
+                .wait(at, "free space", |report| !report.disk_full);
             freed.await.expect("every node frees its own volume");
             assert_eq!(self.nodes.node(at).log().matches("node started").count(), 2);
         }
@@ -93,7 +95,9 @@ impl Site {
         let serial = self.objects.get(&oid).map_or(Tid::ZERO, |(tid, _)| *tid);
         let mut data = record(bytes, std::iter::empty());
         if is_blob {
-            self.client.store_blob(id, (oid, serial, BLOB), &data[..]).await?;
+            self.client
+                .store_blob(id, (oid, serial, BLOB), &data[..])
+                .await?;
             data = BLOB.to_vec();
         } else {
             self.client.store(id, (oid, serial, &data));
@@ -109,7 +113,13 @@ impl Site {
 
 fn pack(nodes: &LoopbackCluster) {
     let mut command = std::process::Command::new(binary());
-    command.args(["pack", "--days", "0", "--server", &nodes.node(0).client_address()]);
+    command.args([
+        "pack",
+        "--days",
+        "0",
+        "--server",
+        &nodes.node(0).client_address(),
+    ]);
     let output = command.output().expect("it starts");
     assert!(output.status.success(), "{output:?}");
 }
@@ -140,17 +150,26 @@ async fn zeo_is_freed_by_deleting_and_packing() {
         let root = record(200_000, site.objects.keys().copied());
         // The node learns of the pack's gain at its next poll.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        site.root = site.client.commit(&[(Oid::ROOT, site.root, &root)]).await.expect("the deletion is accepted");
+        site.root = site
+            .client
+            .commit(&[(Oid::ROOT, site.root, &root)])
+            .await
+            .expect("the deletion is accepted");
         pack(&cluster.nodes);
 
         cluster.assert_freed_without_restart().await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        site.save(Oid(created + 1), 1 << 20, true).await.expect("uploads resume");
+        site.save(Oid(created + 1), 1 << 20, true)
+            .await
+            .expect("uploads resume");
         for at in 0..3 {
             catch_up(&cluster.nodes, at).await;
             let Zeo(mut reader) = Zeo::read_only(cluster.nodes.node(at)).await.unwrap();
             for (&oid, (tid, data)) in &site.objects {
-                assert!(reader.load(oid).await.unwrap().unwrap().data == data, "seed {seed}");
+                assert!(
+                    reader.load(oid).await.unwrap().unwrap().data == data,
+                    "seed {seed}"
+                );
                 if data == BLOB {
                     reader.load_blob(oid, *tid, std::io::sink()).await.unwrap();
                 }
@@ -170,14 +189,25 @@ async fn etcd_is_freed_by_deleting_and_compacting() {
         let mut kept = 0;
         fill("database space exceeded", async || {
             let key = format!("junk/{}", rng.random_range(0..keys));
-            writer.put(key, vec![1; rng.random_range(100_000..1_000_000)], None).await?;
+            writer
+                .put(key, vec![1; rng.random_range(100_000..1_000_000)], None)
+                .await?;
             writer.create(kept, value(kept)).await.map(|()| kept += 1)
         })
         .await;
 
-        let deleted = writer.delete("junk/", Some(DeleteOptions::new().with_prefix())).await;
-        let revision = deleted.expect("the deletion is accepted").header().unwrap().revision();
-        writer.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
+        let deleted = writer
+            .delete("junk/", Some(DeleteOptions::new().with_prefix()))
+            .await;
+        let revision = deleted
+            .expect("the deletion is accepted")
+            .header()
+            .unwrap()
+            .revision();
+        writer
+            .compact(revision, Some(CompactionOptions::new().with_physical()))
+            .await
+            .unwrap();
 
         cluster.assert_freed_without_restart().await;
         create_all(&mut writer, kept..kept + 1).await;
@@ -204,7 +234,9 @@ async fn restarted_primary_serves_reads_on_a_disk_without_a_free_byte<W: Workloa
 
     for (at, disk) in cluster.disks.iter().enumerate() {
         disk.free().expect("freed");
-        let freed = cluster.nodes.wait(at, "free space", |report| !report.disk_full);
+        let freed = cluster
+            .nodes
+            .wait(at, "free space", |report| !report.disk_full);
         freed.await.expect("the node notices");
     }
     create_all(&mut reader, KEPT_KEYS..KEPT_KEYS + 1).await;

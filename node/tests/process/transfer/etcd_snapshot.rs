@@ -198,7 +198,10 @@ async fn a_copy_of_a_compacted_store_has_nothing_of_what_was_deleted() {
     client.delete(SECRET, None).await.unwrap();
     let written = client.put("kept", "value", None).await.unwrap();
     let physical = etcd_client::CompactionOptions::new().with_physical();
-    client.compact(written.header().unwrap().revision(), Some(physical)).await.unwrap();
+    client
+        .compact(written.header().unwrap().revision(), Some(physical))
+        .await
+        .unwrap();
     assert!(has_secret(old.path()), "the log has it");
 
     std::fs::write(new.path().join("copy.db"), snapshot(&mut client).await).unwrap();

@@ -211,7 +211,7 @@ impl Accepted {
                 let stream: Box<dyn Stream> = match session.peer_certificates().map(<[_]>::to_vec) {
                     Some(chain) => {
                         slot.identify();
-                        Box::new(tls.trust.guard(stream, chain))
+                        Box::new(tls.trust.guard(stream, chain).with_expiry_warning())
                     }
                     None => Box::new(stream),
                 };

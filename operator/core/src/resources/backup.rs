@@ -435,10 +435,14 @@ fn objects(
         let evictable = annotations.entry(pod::eviction::ANNOTATION_SAFE_TO_EVICT.to_owned());
         evictable.or_insert_with(|| "true".to_owned());
     }
-    let account = identity.map(|identity| {
-        let name = task.account_name(&cluster.name);
-        spec.service_account_name = Some(name.clone());
+    if let Some(identity) = identity {
+        let name = identity.service_account_name.clone();
+        spec.service_account_name = name.or_else(|| Some(task.account_name(&cluster.name)));
         pod_labels.extend(identity.pod_labels.clone());
+    }
+    let needs_account = identity.filter(|identity| identity.service_account_name.is_none());
+    let account = needs_account.map(|identity| {
+        let name = task.account_name(&cluster.name);
         let mut metadata = meta::owned(cluster, name, labels(cluster));
         metadata.annotations = Some(identity.service_account_annotations.clone());
         ServiceAccount {

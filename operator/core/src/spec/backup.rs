@@ -227,6 +227,11 @@ impl Checker<'_> {
             ("region", store.region.is_some()),
             ("addressing", store.addressing.is_some()),
             ("caSecret", store.ca_secret.is_some()),
+            (
+                "serverSideEncryption",
+                store.server_side_encryption.is_some(),
+            ),
+            ("kmsKeyId", store.kms_key_id.is_some()),
         ] {
             if is_set {
                 self.reject(&format!("{field}.{name}"), "does not apply to a volume");
@@ -274,8 +279,31 @@ impl Checker<'_> {
             let problem = "needs exactly one of credentialsSecret and workloadIdentity";
             self.reject(field, problem);
         }
-        if store.addressing.is_some() && !store.url.starts_with("s3://") {
-            self.reject(&format!("{field}.addressing"), "needs an s3:// URL");
+        let encryption = store.server_side_encryption.as_deref();
+        for (name, is_set) in [
+            ("addressing", store.addressing.is_some()),
+            ("serverSideEncryption", encryption.is_some()),
+        ] {
+            if is_set && !store.url.starts_with("s3://") {
+                self.reject(&format!("{field}.{name}"), "needs an s3:// URL");
+            }
+        }
+        if store.kms_key_id.is_some() && !encryption.is_some_and(|kind| kind.starts_with("aws:kms"))
+        {
+            self.reject(
+                &format!("{field}.kmsKeyId"),
+                "needs serverSideEncryption aws:kms or aws:kms:dsse",
+            );
+        }
+        if let Some(identity) = &store.workload_identity
+            && identity.service_account_name.is_some()
+            && !identity.service_account_annotations.is_empty()
+        {
+            let field = format!("{field}.workloadIdentity.serviceAccountAnnotations");
+            self.reject(
+                &field,
+                "does not apply with serviceAccountName; annotate that account itself",
+            );
         }
     }
 

@@ -145,6 +145,23 @@ fn archiver_gets_the_store_and_no_access_to_kubernetes() {
 }
 
 #[test]
+fn existing_account_and_encryption_header_reach_the_pod() {
+    let objects = archiver(&json!({
+        "url": "s3://bucket", "workloadIdentity": {"serviceAccountName": "from-eksctl"},
+        "serverSideEncryption": "aws:kms", "kmsKeyId": "alias/backups",
+    }));
+    assert!(objects.account.is_none());
+    let spec = &json!(objects.pod)["spec"];
+    assert_eq!(spec["serviceAccountName"], "from-eksctl");
+    let args = spec["containers"][0]["args"].to_string();
+    assert!(
+        args.contains("--server-side-encryption=aws:kms")
+            && args.contains("--kms-key-id=alias/backups"),
+        "{args}"
+    );
+}
+
+#[test]
 fn workload_identity_gets_an_account_whose_change_recreates_the_pod() {
     let with_client = |url: &str, id: &str| {
         archiver(&json!({"url": url, "workloadIdentity": {

@@ -21,7 +21,7 @@ pub struct Selftest {
     /// The storage class of the scratch cluster.
     #[arg(long, value_name = "NAME")]
     pub storage_class: Option<String>,
-    /// The size of each of its three volumes.
+    /// The size of each volume. With --like, the default stands for that cluster's size, up to 20Gi.
     #[arg(long, default_value = "1Gi", value_name = "QUANTITY")]
     pub storage_size: String,
     /// A Secret for pulling the node image.

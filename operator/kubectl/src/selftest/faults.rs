@@ -5,7 +5,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use standby_api::addresses::MEMBER_PORTS;
 use standby_api::names;
+use standby_api::v1alpha1::FailoverMode;
 use standby_diagnosis::selftest::{Measurement, ReadBack, Request, Target};
 
 use super::agent::Agent;
@@ -89,15 +91,21 @@ pub(super) async fn disks(scratch: &Scratch<'_>) -> Step {
 
 pub(super) async fn start_load(scratch: &Scratch<'_>, writers: &mut [&mut Client]) -> Step {
     let is_relayed = writers.iter().all(|client| client.is_relayed);
-    ask_all::<()>(
-        writers,
-        Request::StartLoad(Target {
+    let relay = scratch.cluster.spec.relay.as_ref();
+    let has_member_ports = relay.is_some_and(|relay| relay.member_ports == Some(true));
+    for (client, member_port) in writers.iter_mut().zip(MEMBER_PORTS.into_iter().cycle()) {
+        let mut target = Target {
             is_relayed,
             ..target(scratch)
-        }),
-        "",
-    )
-    .await?;
+        };
+        if has_member_ports {
+            target.port = member_port;
+        }
+        client
+            .agent
+            .ask::<()>(&Request::StartLoad(target), "")
+            .await?;
+    }
     let median = measure(writers, &allow_egress(names::LABEL_CLUSTER))
         .await?
         .median;
@@ -112,6 +120,19 @@ pub(super) async fn inject(
     fault: Fault,
     writers: &mut [&mut Client],
 ) -> Step {
+    let spec = &scratch.cluster.spec;
+    if spec.instances < 2 {
+        return Err(Finding::failed(
+            "a single node has no standby to take over",
+            "set instances: 3",
+        ));
+    }
+    if spec.failover.mode == FailoverMode::Manual && !matches!(fault, Fault::Switchover) {
+        return Err(Finding::failed(
+            "failover.mode is Manual, so writes would wait for the primary's return, or for a person",
+            "set failover.mode: Automatic, unless that is what you want",
+        ));
+    }
     let before = scratch.status().await?;
     let old = before.primary.unwrap_or_default();
     let mut agent = None;

@@ -21,8 +21,17 @@ const NODE: Amounts = [("cpu", "100m", "500m"), ("memory", "128Mi", "256Mi")];
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 
 /// What `--like` copies. Nothing else may be, because it could lead to the original's data or clients.
-const COPIED: [&[&str]; 11] = [
+const COPIED: [&[&str]; 20] = [
     &["interface"],
+    &["instances"],
+    &["synchronousStandbys"],
+    &["durability"],
+    &["reads"],
+    &["failover", "mode"],
+    &["failover", "detection"],
+    &["failover", "limit"],
+    &["failover", "replaceAfterMs"],
+    &["podMetadata", "annotations"],
     &["image"],
     &["imagePullPolicy"],
     &["imagePullSecrets"],
@@ -34,6 +43,65 @@ const COPIED: [&[&str]; 11] = [
     &["networkPolicy", "enabled"],
     &["networkPolicy", "egress"],
 ];
+
+/// What `--like` copies of the pod template. Its containers and volumes could use the original's data.
+const COPIED_OF_POD: [&str; 10] = [
+    "affinity",
+    "dnsConfig",
+    "dnsPolicy",
+    "nodeSelector",
+    "priorityClassName",
+    "runtimeClassName",
+    "schedulerName",
+    "securityContext",
+    "tolerations",
+    "topologySpreadConstraints",
+];
+/// The settings that can affect a failover, and that `--like` copies in part or not at all.
+const NOT_COPIED: [&str; 7] = [
+    "/failover/preference",
+    "/networkPolicy/clientsFrom",
+    "/podMetadata/labels",
+    "/podTemplate/metadata",
+    "/replicaGroups",
+    "/replicaOf",
+    "/services",
+];
+/// The default of `--storage-size`.
+const DEFAULT_SIZE: &str = "1Gi";
+/// The largest size that `--like` copies. Some clouds have no smaller disks.
+const COPIED_GIB_MAX: u64 = 20;
+
+/// The fields that `model` sets, that can affect a failover, and that `scratch` lacks.
+pub(super) fn left_out(model: &StandbyCluster, scratch: &StandbyCluster) -> Vec<String> {
+    let (model, scratch) = (json!(model.spec), json!(scratch.spec));
+    let of_pod = model["podTemplate"]["spec"]
+        .as_object()
+        .into_iter()
+        .flatten();
+    let of_pod = of_pod.map(|(field, _)| format!("/podTemplate/spec/{field}"));
+    let paths = NOT_COPIED.into_iter().map(str::to_owned).chain(of_pod);
+    paths
+        .filter(|path| model.pointer(path) != scratch.pointer(path))
+        .map(|path| path[1..].replace('/', "."))
+        .collect()
+}
+
+/// The model's size if that is small, because its storage class is known to accept it.
+fn size_like(model: &StandbyCluster) -> String {
+    let size = &model.spec.storage.size.0;
+    let amount = |unit| {
+        size.strip_suffix(unit)
+            .and_then(|number| number.parse::<u64>().ok())
+    };
+    let gib = amount("Gi")
+        .or(amount("G"))
+        .or(amount("Mi").map(|mib| mib >> 10));
+    match gib {
+        Some(..=COPIED_GIB_MAX) => size.clone(),
+        _ => format!("{COPIED_GIB_MAX}Gi"),
+    }
+}
 
 /// A copy of a scratch cluster's manifest under another name does not count.
 pub(super) fn is_scratch(cluster: &StandbyCluster) -> bool {
@@ -63,6 +131,14 @@ pub(super) fn cluster(
                     .iter()
                     .fold(&mut spec, |value, field| &mut value[field]) = value.clone();
             }
+        }
+        for field in COPIED_OF_POD {
+            if let Some(value) = original["podTemplate"]["spec"].get(field) {
+                spec["podTemplate"]["spec"][field] = value.clone();
+            }
+        }
+        if args.storage_size == DEFAULT_SIZE {
+            spec["storage"]["size"] = size_like(model).into();
         }
     } else {
         spec["interface"] = json!(args.interface.unwrap_or_default());
@@ -106,6 +182,8 @@ pub(super) fn client(
     let relay = &json!(cluster.spec.relay)["podTemplate"]["spec"];
     let apart = json!({"labelSelector": {"matchLabels": {LABEL: name}}, "topologyKey": "kubernetes.io/hostname"});
     let tolerations = [items(&node["tolerations"]), items(&relay["tolerations"])].concat();
+    // Some platforms refuse a container without probes.
+    let probe = |seconds: u32| json!({"exec": {"command": ["/standby-node", "--version"]}, "periodSeconds": seconds, "timeoutSeconds": 30});
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -116,6 +194,8 @@ pub(super) fn client(
                 "image": container["image"],
                 "imagePullPolicy": container["imagePullPolicy"],
                 "args": ["selftest", "idle"],
+                "livenessProbe": probe(600),
+                "readinessProbe": probe(5),
                 "resources": constraints.fit(SMALL),
                 "securityContext": restricted(),
                 "terminationMessagePolicy": "FallbackToLogsOnError",

@@ -19,6 +19,7 @@ use crate::text::one_line;
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Check {
     Leftovers,
+    Settings,
     Webhooks,
     Operator,
     Cluster,

@@ -200,7 +200,14 @@ async fn missing_sidecar(scratch: &Scratch<'_>) -> Finding {
             .iter()
             .any(|resource| resource["kind"] == "MutatingAdmissionPolicy")
         {
-            return Finding::failed(
+            let needs_sidecars =
+                relay_settings(scratch).is_ok_and(|relay| relay.mode == Some(RelayMode::Sidecar));
+            let finding = if needs_sidecars {
+                Finding::failed
+            } else {
+                Finding::warning
+            };
+            return finding(
                 format!(
                     "no policy gave the pod with the label {} a sidecar",
                     names::LABEL_RELAY_FOR

@@ -23,12 +23,14 @@ async fn like_copies_nothing_that_leads_to_the_originals_data_or_clients() {
         "backup": {"store": {"url": "s3://private"}},
         "podMetadata": {"labels": {"app": "private"}},
         "deletionProtection": true,
+        "failover": {"mode": "Manual"},
+        "podTemplate": {"spec": {"runtimeClassName": "gvisor", "volumes": [{"name": "private"}]}},
     });
     merge(&mut original["spec"], &spec);
     let server = Server::with(&[original]);
     let (printed, code) = run(&server, "selftest --like db").await.unwrap();
     assert!(
-        printed.ends_with("3 passed, 0 with a warning, 1 failed, 13 skipped\n"),
+        printed.ends_with("3 passed, 1 with a warning, 1 failed, 13 skipped\n"),
         "{printed}"
     );
     assert_eq!(code, 1);
@@ -46,9 +48,16 @@ async fn like_copies_nothing_that_leads_to_the_originals_data_or_clients() {
         "/placement/nodeSelector",
         "/relay/mode",
         "/tls/client",
+        "/failover/mode",
+        "/podTemplate/spec/runtimeClassName",
     ] {
         assert_eq!(copy.pointer(field), spec.pointer(field));
     }
+    assert_eq!(copy["storage"]["size"], "20Gi");
+    assert!(
+        printed.contains("not copied: podMetadata.labels, podTemplate.spec.volumes"),
+        "{printed}"
+    );
     for part in ["private", "Retain", "500Gi", r#""deletionProtection":true"#] {
         assert!(!copy.to_string().contains(part), "{copy}");
     }

@@ -24,15 +24,22 @@ async fn patch_with(path: &str, object: Value, flags: &str) -> Value {
 }
 
 #[tokio::test]
-async fn pull_secrets_are_added_only_on_request() {
-    assert!(
-        patch_with("", Value::Null, "")
-            .await
-            .get("imagePullSecrets")
-            .is_none()
-    );
-    let pod = patch_with("", Value::Null, "--pull-secrets").await;
-    assert_eq!(pod["imagePullSecrets"], json!([{"name": "registry"}]));
+async fn pull_secrets_are_added_unless_they_could_displace_inherited_ones() {
+    let path = "/api/v1/namespaces/shop/serviceaccounts/app";
+    let own = json!([{"name": "own"}]);
+    let of_nodes = json!([{"name": "registry"}]);
+    // The first is what users of 0.5.0 rely on, and the others what those of 0.6.0 do.
+    for (inherited, flags, expected) in [
+        (&Value::Null, "", &of_nodes),
+        (&own, "", &Value::Null),
+        (&own, "--pull-secrets", &of_nodes),
+    ] {
+        let account = json!({"metadata": {"name": "app"}, "imagePullSecrets": inherited});
+        assert_eq!(
+            patch_with(path, account, flags).await["imagePullSecrets"],
+            *expected
+        );
+    }
 }
 
 #[tokio::test]

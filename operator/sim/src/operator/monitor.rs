@@ -52,7 +52,7 @@ impl<W: Workload> World<W> {
         let resource = operator.cache.cluster.1.clone()?;
         let nodes = self.cached_nodes(which, &mut FirstSeen::default());
         let mut nodes = monitored_nodes(&view, nodes, leader_host, None)?;
-        self.actor(which)?.load_spec(resource, &[], moment);
+        self.actor(which)?.load_spec(resource, &[], None, moment);
         let facts = self.observe_streams(which, &mut nodes)?;
         let reconciler = &mut self.actor(which)?.reconciler;
         Some(reconciler.monitor(facts, &view, nodes, leader_host, moment.wall))

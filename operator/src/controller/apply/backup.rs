@@ -133,7 +133,12 @@ async fn remove_unused(
 ) -> Result<(), StepError> {
     let archive = cluster.backups.archive.as_ref();
     let keeps_account = match task {
-        Task::Archive => archive.is_some_and(|archive| archive.store.workload_identity.is_some()),
+        Task::Archive => archive
+            .and_then(|archive| archive.store.workload_identity.as_ref())
+            .is_some_and(|identity| {
+                let named = identity.service_account_name.as_ref();
+                named.is_none_or(|name| *name == task.account_name(&cluster.name))
+            }),
         Task::Verify | Task::Mirror => true,
         Task::Restore => false,
     };

@@ -276,3 +276,19 @@ async fn a_doubtful_response_is_not_taken_for_a_complete_listing() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_token_is_not_taken_for_a_missing_bucket() {
+    let (script, mut store) = scripted("az");
+    // Without a key, the client asks for a token first. The script answers that request too.
+    let builder = MicrosoftAzureBuilder::new()
+        .with_url("az://bucket")
+        .with_account("account");
+    let builder = builder
+        .with_msi_endpoint("http://127.0.0.1:1")
+        .with_http_connector(script.clone());
+    store.client = Arc::new(builder.build().unwrap());
+    script.push(response(404, "no such identity"));
+    let error = store.put("name", "bytes".into()).await.unwrap_err();
+    assert_eq!(error.reason, ACCESS_DENIED, "{error}");
+}

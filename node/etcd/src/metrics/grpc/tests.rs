@@ -19,17 +19,17 @@ fn call(
     impl Future<Output = Result<Response<Body>, Infallible>> + use<>,
 ) {
     let registry = Registry::new();
-    let service = tower::service_fn(move |_: Request<()>| ready(Ok(respond())));
-    let request = Request::post(path).body(()).unwrap();
+    let service = tower::service_fn(move |_: Request<Body>| ready(Ok(respond())));
+    let request = Request::post(path).body(Body::empty()).unwrap();
     let response = Measured::new(service, &registry).unwrap().call(request);
     (registry, response)
 }
 
-/// The samples that are not zero, without the histogram's buckets and sum.
+/// The samples that are not zero, without the histogram's buckets and sum, or the messages.
 fn samples(registry: &Registry) -> Vec<String> {
     let text = TextEncoder::new().encode_to_string(&registry.gather());
     let is_shown = |line: &&str| {
-        let hidden = ["#", "_bucket", "_sum"];
+        let hidden = ["#", "_bucket", "_sum", "_msg_"];
         !line.ends_with(" 0") && !hidden.iter().any(|part| line.contains(part))
     };
     let text = text.unwrap();
@@ -128,4 +128,20 @@ fn every_method_of_the_served_services_is_listed_with_its_type() {
     }
     let listed = METHODS.iter().map(|&(path, kind)| (path.to_owned(), kind));
     assert_eq!(declared, listed.collect());
+}
+
+#[tokio::test]
+async fn messages_are_counted_however_the_frames_divide_them() {
+    let stream = b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x07message";
+    for frame_bytes in 1..=stream.len() {
+        let frames = stream
+            .chunks(frame_bytes)
+            .map(|data| Ok::<_, Status>(Frame::data(Bytes::from(data))));
+        let body = Body::new(StreamBody::new(futures::stream::iter(
+            frames.collect::<Vec<_>>(),
+        )));
+        let counter = IntCounter::new("messages", "Messages.").unwrap();
+        counted(body, counter.clone()).collect().await.unwrap();
+        assert_eq!(counter.get(), 3);
+    }
 }

@@ -184,7 +184,7 @@ fn an_index_is_rebuilt_around_a_damaged_frame() {
         FjallEngine::replace_keeping(&dir.join("index"), &new, &root.path().join("old")).unwrap();
         let state = open(&dir);
         for oid in 0..4 {
-            let found = state.reader().current(Oid(oid)).unwrap();
+            let found = state.reader().revision(Oid(oid), Tid::MAX).unwrap();
             assert_eq!(found.is_none(), is_lost && oid == 1, "{oid}");
         }
         assert_eq!(std::fs::read(&file).unwrap(), bytes);

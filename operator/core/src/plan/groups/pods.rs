@@ -132,7 +132,10 @@ impl Planner<'_> {
         facts: &NodeFacts,
         pvc: &PvcFacts,
     ) {
-        if group.state == GroupReason::Unreachable || !self.may_release_volume(name, facts) || self.lost_volume_may_return(name, facts) {
+        if group.state == GroupReason::Unreachable
+            || !self.may_release_volume(name, facts)
+            || self.lost_volume_may_return(name, facts)
+        {
             return;
         }
         if !pvc.deleting {

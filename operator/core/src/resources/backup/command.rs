@@ -84,6 +84,11 @@ impl Command {
         command.optional("addressing", is_virtual.then_some("virtual-hosted"));
         let checksum = (store.checksum == Checksum::Sha256).then_some("sha256");
         command.optional("checksum", checksum);
+        command.optional(
+            "server-side-encryption",
+            store.server_side_encryption.as_ref(),
+        );
+        command.optional("kms-key-id", store.kms_key_id.as_ref());
         command.switch("workload-identity", store.workload_identity.is_some());
         for (name, reference) in [
             ("credentials", &store.credentials_secret),

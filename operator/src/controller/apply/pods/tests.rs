@@ -123,8 +123,10 @@ async fn only_a_pod_with_a_movable_volume_is_safe_to_evict() {
     for (label, expected) in [(ZONE, "true"), (HOSTNAME, "false")] {
         let (context, writes) = api(label, |_| 200).await;
         mark_evictable(&context, &cluster()).await;
-        let patch = |key: &str, value| json!({"metadata": {"uid": "u1", "annotations": {key: value}}});
-        let mut patches = Vec::from_iter((label == HOSTNAME).then(|| patch(ANNOTATION_DO_NOT_DISRUPT, "true")));
+        let patch =
+            |key: &str, value| json!({"metadata": {"uid": "u1", "annotations": {key: value}}});
+        let mut patches =
+            Vec::from_iter((label == HOSTNAME).then(|| patch(ANNOTATION_DO_NOT_DISRUPT, "true")));
         patches.push(patch(ANNOTATION_SAFE_TO_EVICT, expected));
         assert_eq!(*writes.lock(), patches);
     }
