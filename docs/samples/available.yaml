@@ -10,5 +10,12 @@ spec:
   # Two nodes, so the read-only Service would otherwise lead to the primary.
   services:
     readOnlyFromSynchronous: true
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 1Gi}
+  relay:
+    fallback: Direct
+    podTemplate:
+      spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}
   storage:
-    size: 1Gi
+    size: 20Gi

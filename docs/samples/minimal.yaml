@@ -6,6 +6,12 @@ metadata:
 spec:
   interface: Etcd
   instances: 3
-  relay: {fallback: Direct}
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 1Gi}
+  relay:
+    fallback: Direct
+    podTemplate:
+      spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}
   storage:
-    size: 1Gi
+    size: 20Gi

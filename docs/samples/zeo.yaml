@@ -19,6 +19,8 @@ spec:
               requests: {cpu: 100m, memory: 8Mi}
   storage:
     size: 20Gi
+    # The volumes grow before they fill, if the StorageClass has allowVolumeExpansion.
+    maxSize: 200Gi
   resources:
     requests: {cpu: 250m}
     limits:

@@ -63,6 +63,10 @@ const FULL_TIER_PACKAGES: &[(&str, &str)] = &[
     ("npm", "npm"),
     ("pg_ctlcluster", "postgresql"),
     ("busybox", "busybox-static"),
+    (
+        "/usr/share/keyrings/debian-archive-keyring.gpg",
+        "debian-archive-keyring",
+    ),
     ("mkfs.ext4", "e2fsprogs"),
     ("qemu-system-x86_64", "qemu-system-x86"),
 ];

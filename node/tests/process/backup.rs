@@ -5,6 +5,7 @@ mod bucket;
 mod clocks;
 mod drills;
 mod faults;
+mod identity;
 mod on_create;
 mod repair;
 mod s3;

@@ -5,6 +5,7 @@
 
 mod alerts;
 mod cluster;
+mod released;
 
 use std::env;
 use std::path::{Path, PathBuf};

@@ -42,13 +42,15 @@ pub async fn installed(env: &TestEnv, test: impl Future<Output = Result<()>>) ->
     outcome
 }
 
-/// The README's cluster, without `interface`.
+/// The README's cluster, without `interface`, and with a size that a test can exceed.
 pub fn readme_cluster() -> Result<String> {
     let commands = manual::example("../README.md", "Install it")?;
     let manifest = commands.split("YAML\n").nth(1);
     let manifest =
         manifest.ok_or_else(|| Error::Unexpected("the README has no manifest".into()))?;
-    Ok(manifest.replace("  interface: Etcd\n", ""))
+    Ok(manifest
+        .replace("  interface: Etcd\n", "")
+        .replace("size: 20Gi", "size: 1Gi"))
 }
 
 /// The mount point of a host's disk. The host mounts its image again after a power loss.

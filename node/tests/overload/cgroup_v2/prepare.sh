@@ -4,9 +4,18 @@
 set -euo pipefail
 
 if [[ ! -e $1/vmlinuz ]]; then
+  # The kernel is that of Debian 12 on any distribution, so apt gets a list of sources of its own.
+  mkdir -p lists/partial
+  keyring=/usr/share/keyrings/debian-archive-keyring.gpg
+  echo "deb [signed-by=$keyring] http://deb.debian.org/debian bookworm main" >sources.list
+  debian=(
+    -o "Dir::Etc::SourceList=$PWD/sources.list" -o Dir::Etc::SourceParts=-
+    -o "Dir::State::Lists=$PWD/lists" -o "Dir::Cache=$PWD" -o Dir::State::Status=/dev/null
+  )
+  apt-get "${debian[@]}" update -qq
+  package=$(apt-cache "${debian[@]}" depends linux-image-cloud-amd64 | sed -n 's/.*Depends: //p')
   # The package is only unpacked, because installing it would change how this host boots.
-  package=$(apt-cache depends linux-image-cloud-amd64 | sed -n 's/.*Depends: //p')
-  apt-get download -qq "$package"
+  apt-get "${debian[@]}" download -qq "$package"
   mkdir -p "$1"
   dpkg-deb --fsys-tarfile linux-image-*.deb | tar -xO --wildcards './boot/vmlinuz-*' >"$1/vmlinuz.part"
   mv "$1/vmlinuz.part" "$1/vmlinuz"

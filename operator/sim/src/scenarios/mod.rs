@@ -85,7 +85,7 @@ impl Scenario {
             (Self::LostWrites, Some(roles), _) => lost_writes::run(world, roles),
             (Self::PrimaryRollback, Some(roles), _) => primary_rollback::run(world, roles, false),
             (Self::RollbackBelowStatus, Some(roles), _) => {
-                primary_rollback::run(world, roles, true)
+                primary_rollback::run(world, roles, true);
             }
             (Self::GroupPartition, _, Some(group)) => group_partition::run(world, group),
             (Self::HomeZoneFailure, _, Some(group)) => home_zone_failure::run(world, group),

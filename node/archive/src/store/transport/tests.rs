@@ -1,4 +1,4 @@
-//! Runs the library's clients on scripted responses, without sockets and with a paused clock.
+//! Runs the library's clients on scripted responses, mostly without sockets and with a paused clock.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -291,4 +291,27 @@ async fn a_refused_token_is_not_taken_for_a_missing_bucket() {
     script.push(response(404, "no such identity"));
     let error = store.put("name", "bytes".into()).await.unwrap_err();
     assert_eq!(error.reason, ACCESS_DENIED, "{error}");
+}
+
+#[tokio::test]
+async fn uploads_have_the_encryption_headers() {
+    use tokio::io::AsyncReadExt as _;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut options = options("s3://bucket");
+    options.endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
+    options.server_side_encryption = Some("aws:kms".into());
+    options.kms_key_id = Some("alias/backups".into());
+    let store = open(options, &AWS).unwrap();
+    tokio::spawn(async move { store.put("name", "bytes".into()).await });
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let mut request = String::new();
+    while !request.ends_with("\r\n\r\n") {
+        request.push(stream.read_u8().await.unwrap().into());
+    }
+    for header in [
+        "x-amz-server-side-encryption: aws:kms",
+        "aws-kms-key-id: alias/backups",
+    ] {
+        assert!(request.contains(header), "{request}");
+    }
 }
