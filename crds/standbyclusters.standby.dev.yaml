@@ -173,6 +173,11 @@ spec:
                         x-kubernetes-validations:
                         - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
                           rule: self.matches('^https?://[^/]')
+                      kmsKeyId:
+                        description: ID or ARN of the KMS key for serverSideEncryption. Defaults to the key that AWS manages.
+                        maxLength: 2048
+                        minLength: 1
+                        type: string
                       region:
                         description: Region of an S3 bucket. Defaults to us-east-1.
                         maxLength: 64
@@ -181,6 +186,11 @@ spec:
                       requireEncryption:
                         description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                         type: boolean
+                      serverSideEncryption:
+                        description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
+                        maxLength: 16
+                        pattern: ^(AES256|aws:kms|aws:kms:dsse)$
+                        type: string
                       url:
                         description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                         maxLength: 512
@@ -203,7 +213,7 @@ spec:
                         - claimName
                         type: object
                       workloadIdentity:
-                        description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                        description: Gets credentials from the cloud, for the pods' ServiceAccount.
                         properties:
                           podLabels:
                             additionalProperties:
@@ -219,6 +229,11 @@ spec:
                             description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
                             maxProperties: 32
                             type: object
+                          serviceAccountName:
+                            description: An existing ServiceAccount to use. Without it, the operator creates one.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
                         type: object
                     required:
                     - url
@@ -384,6 +399,11 @@ spec:
                             x-kubernetes-validations:
                             - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
                               rule: self.matches('^https?://[^/]')
+                          kmsKeyId:
+                            description: ID or ARN of the KMS key for serverSideEncryption. Defaults to the key that AWS manages.
+                            maxLength: 2048
+                            minLength: 1
+                            type: string
                           region:
                             description: Region of an S3 bucket. Defaults to us-east-1.
                             maxLength: 64
@@ -392,6 +412,11 @@ spec:
                           requireEncryption:
                             description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                             type: boolean
+                          serverSideEncryption:
+                            description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
+                            maxLength: 16
+                            pattern: ^(AES256|aws:kms|aws:kms:dsse)$
+                            type: string
                           url:
                             description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                             maxLength: 512
@@ -414,7 +439,7 @@ spec:
                             - claimName
                             type: object
                           workloadIdentity:
-                            description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                            description: Gets credentials from the cloud, for the pods' ServiceAccount.
                             properties:
                               podLabels:
                                 additionalProperties:
@@ -430,6 +455,11 @@ spec:
                                 description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
                                 maxProperties: 32
                                 type: object
+                              serviceAccountName:
+                                description: An existing ServiceAccount to use. Without it, the operator creates one.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
                             type: object
                         required:
                         - url
@@ -534,6 +564,11 @@ spec:
                             x-kubernetes-validations:
                             - messageExpression: '''endpoint must start with https:// or http:// and a host, was "'' + self + ''"'''
                               rule: self.matches('^https?://[^/]')
+                          kmsKeyId:
+                            description: ID or ARN of the KMS key for serverSideEncryption. Defaults to the key that AWS manages.
+                            maxLength: 2048
+                            minLength: 1
+                            type: string
                           region:
                             description: Region of an S3 bucket. Defaults to us-east-1.
                             maxLength: 64
@@ -542,6 +577,11 @@ spec:
                           requireEncryption:
                             description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
                             type: boolean
+                          serverSideEncryption:
+                            description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
+                            maxLength: 16
+                            pattern: ^(AES256|aws:kms|aws:kms:dsse)$
+                            type: string
                           url:
                             description: 'The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.'
                             maxLength: 512
@@ -564,7 +604,7 @@ spec:
                             - claimName
                             type: object
                           workloadIdentity:
-                            description: Gets credentials from the cloud, for a ServiceAccount that the operator creates.
+                            description: Gets credentials from the cloud, for the pods' ServiceAccount.
                             properties:
                               podLabels:
                                 additionalProperties:
@@ -580,6 +620,11 @@ spec:
                                 description: Annotations of the ServiceAccount, such as eks.amazonaws.com/role-arn.
                                 maxProperties: 32
                                 type: object
+                              serviceAccountName:
+                                description: An existing ServiceAccount to use. Without it, the operator creates one.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
                             type: object
                         required:
                         - url
@@ -718,6 +763,14 @@ spec:
                     maximum: 1099511627776.0
                     minimum: 16777216.0
                     type: integer
+                  tenantQuota:
+                    description: What each user without the root role may store, with its history, such as 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - messageExpression: '''tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was "'' + self + ''"'''
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .quota
@@ -725,6 +778,9 @@ spec:
                   rule: '!has(self.quota) || !has(self.quotaBackendBytes)'
                 - message: set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions
                   rule: '(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1'
+                - fieldPath: .tenantQuota
+                  message: tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete
+                  rule: '!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))'
               failover:
                 default:
                   detection:
@@ -2042,6 +2098,31 @@ spec:
                 required:
                 - clusterId
                 type: object
+              committed:
+                description: How much of the log is known to be committed. A restarted node with a shorter log was rolled back, and its promotion needs a data-loss approval.
+                properties:
+                  clusterId:
+                    description: The ID of the cluster whose log this is.
+                    maxLength: 253
+                    type: string
+                  epoch:
+                    description: The epoch in which a node reported the index.
+                    format: int64
+                    type: integer
+                  index:
+                    description: The highest commit index that a node has reported.
+                    format: int64
+                    type: integer
+                  uid:
+                    description: The UID of this resource. A status that was copied from another resource does not count.
+                    maxLength: 64
+                    type: string
+                required:
+                - clusterId
+                - epoch
+                - index
+                - uid
+                type: object
               conditions:
                 description: |-
                   The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
@@ -2201,7 +2282,7 @@ spec:
                 - epoch
                 x-kubernetes-list-type: map
               hostsWithoutRelay:
-                description: The first 16 ready hosts that should run a relay, but have no ready one.
+                description: The first 16 ready hosts that should run a relay, but have no ready one or one that lacks CPU.
                 items:
                   maxLength: 253
                   type: string

@@ -80,7 +80,7 @@ pub fn machine() -> Machine {
     machine
 }
 
-fn entry(machine: &Machine, ahead: u64, user: &str, command: impl Into<Command>) -> Entry {
+pub fn entry(machine: &Machine, ahead: u64, user: &str, command: impl Into<Command>) -> Entry {
     let payload = command::encode_as(command.into(), Some(Caller::named(user)));
     Entry::data(machine.entry(ahead, command::sweep()).position, payload)
 }

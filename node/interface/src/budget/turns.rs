@@ -2,7 +2,7 @@
 //! last one took. A connection that reads little therefore goes before those that read much, however
 //! many requests they have queued.
 //!
-//! The connections of a [`Group`] together get as much as one connection outside it.
+//! The connections of a [`Group`] queue as one, so together they get as much as one outside it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -60,13 +60,10 @@ impl Queue {
     /// connection's last turn took.
     fn push(&mut self, waiter: Waiter) -> Place {
         let usage = &waiter.client.usage;
-        let start = self.now.max(usage.due.load(SeqCst));
-        let rivals = usage
-            .group
-            .get()
-            .map_or(1, |group| group.waiting.load(SeqCst).max(1));
-        let due = start + usage.last_turn_us.load(SeqCst) * rivals + 1;
-        usage.due.store(due, SeqCst);
+        let latest_due = usage.group.get().map_or(&usage.due, |group| &*group.due);
+        let start = self.now.max(latest_due.load(SeqCst));
+        let due = start + usage.last_turn_us.load(SeqCst) + 1;
+        latest_due.store(due, SeqCst);
         self.arrivals += 1;
         let place = Place {
             due,
@@ -114,15 +111,13 @@ struct Usage {
     /// How long the connection's last turn took.
     last_turn_us: AtomicU64,
     group: OnceLock<Group>,
-    /// The number of its waiting requests that the group knows of.
-    waiting: AtomicU64,
 }
 
 /// The connections of one tenant. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct Group {
-    /// The number of them that wait for a turn. It changes only under the queue's lock.
-    waiting: Arc<AtomicU64>,
+    /// The due time of their latest request.
+    due: Arc<AtomicU64>,
 }
 
 /// The right to use a CPU for a large read, until this is dropped. Never hold it while waiting for
@@ -142,7 +137,6 @@ impl Budget {
             due: AtomicU64::new(0),
             last_turn_us: AtomicU64::new(0),
             group: OnceLock::new(),
-            waiting: AtomicU64::new(0),
         });
         Client { usage }
     }
@@ -234,21 +228,8 @@ impl Client {
             is_long,
             sender,
         };
-        let group = self.usage.group.get();
-        let place = {
-            let mut queue = budget.shared.turns.lock();
-            if let Some(group) = group
-                && self.usage.waiting.fetch_add(1, SeqCst) == 0
-            {
-                group.waiting.fetch_add(1, SeqCst);
-            }
-            queue.push(waiter)
-        };
-        let _queued = Queued {
-            usage: &self.usage,
-            group,
-            place,
-        };
+        let place = budget.shared.turns.lock().push(waiter);
+        let _queued = Queued { budget, place };
         budget.grant_turns();
         receiver.await.expect("a queued request is answered")
     }
@@ -256,24 +237,15 @@ impl Client {
 
 /// Takes a canceled request out of the queue.
 struct Queued<'a> {
-    usage: &'a Usage,
-    group: Option<&'a Group>,
+    budget: &'a Budget,
     place: Place,
 }
 
 impl Drop for Queued<'_> {
     fn drop(&mut self) {
-        let budget = &self.usage.budget;
-        let mut queue = budget.shared.turns.lock();
-        if let Some(group) = self.group
-            && self.usage.waiting.fetch_sub(1, SeqCst) == 1
-        {
-            group.waiting.fetch_sub(1, SeqCst);
-        }
-        let removed = queue.waiting.remove(&self.place);
-        drop(queue);
+        let removed = self.budget.shared.turns.lock().waiting.remove(&self.place);
         if removed.is_some() {
-            budget.grant_turns();
+            self.budget.grant_turns();
         }
     }
 }

@@ -15,8 +15,6 @@ use crate::support::{assert_holds, binary, catch_up, client, create_all, start, 
 use crate::workload::{Workload, Zeo};
 use crate::zeo::inodes::restart_on;
 
-/// Each seed fills the volumes in another way.
-const SEEDS: std::ops::Range<u64> = 0..3;
 /// The free space at the start. The reserve takes 96 MiB of it.
 const ROOM_BYTES: u64 = 170 << 20;
 const KEPT_KEYS: u64 = 20;
@@ -126,53 +124,66 @@ fn pack(nodes: &LoopbackCluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn zeo_is_freed_by_deleting_and_packing() {
-    for seed in SEEDS {
-        let cluster = SmallCluster::start::<Zeo>().await;
-        let mut rng = StdRng::seed_from_u64(seed);
-        let mut site = Site {
-            client: client::<Zeo>(&cluster.nodes, 0).await.0,
-            root: Tid::ZERO,
-            objects: BTreeMap::new(),
-        };
-        // The shares of uploads and of edits. The rest are new pages.
-        let (uploads, edits) = [(1.0, 0.0), (0.0, 0.0), (0.2, 0.4)][(seed % 3) as usize];
-        let mut created = 1;
-        fill(standby_core::texts::DISK_TOO_FULL, async || {
-            created += 1;
-            let oid = Oid(if rng.random_bool(edits) { 1 } else { created });
-            let bytes = rng.random_range(100_000..1_500_000);
-            site.save(oid, bytes, rng.random_bool(uploads)).await
-        })
-        .await;
+    Box::pin(fill_and_free_zeo(2)).await;
+}
 
-        pack(&cluster.nodes);
-        site.objects.retain(|_, _| rng.random_bool(0.3));
-        let root = record(200_000, site.objects.keys().copied());
-        // The node learns of the pack's gain at its next poll.
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        site.root = site
-            .client
-            .commit(&[(Oid::ROOT, site.root, &root)])
-            .await
-            .expect("the deletion is accepted");
-        pack(&cluster.nodes);
+async fn fill_and_free_zeo(seed: u64) {
+    let cluster = SmallCluster::start::<Zeo>().await;
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut site = Site {
+        client: client::<Zeo>(&cluster.nodes, 0).await.0,
+        root: Tid::ZERO,
+        objects: BTreeMap::new(),
+    };
+    // The shares of uploads and of edits. The rest are new pages.
+    let (uploads, edits) = [(1.0, 0.0), (0.0, 0.0), (0.2, 0.4)][(seed % 3) as usize];
+    let mut created = 1;
+    fill(standby_core::texts::DISK_TOO_FULL, async || {
+        created += 1;
+        let oid = Oid(if rng.random_bool(edits) { 1 } else { created });
+        let bytes = rng.random_range(100_000..1_500_000);
+        site.save(oid, bytes, rng.random_bool(uploads)).await
+    })
+    .await;
 
-        cluster.assert_freed_without_restart().await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        site.save(Oid(created + 1), 1 << 20, true)
+    pack(&cluster.nodes);
+    site.objects.retain(|_, _| rng.random_bool(0.3));
+    let root = record(200_000, site.objects.keys().copied());
+    // The node learns of the pack's gain at its next poll.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    site.root = site
+        .client
+        .commit(&[(Oid::ROOT, site.root, &root)])
+        .await
+        .expect("the deletion is accepted");
+    pack(&cluster.nodes);
+
+    cluster.assert_freed_without_restart().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    site.save(Oid(created + 1), 1 << 20, true)
+        .await
+        .expect("uploads resume");
+    for at in 0..3 {
+        catch_up(&cluster.nodes, at).await;
+        let Zeo(mut reader) = Zeo::read_only(cluster.nodes.node(at))
             .await
-            .expect("uploads resume");
-        for at in 0..3 {
-            catch_up(&cluster.nodes, at).await;
-            let Zeo(mut reader) = Zeo::read_only(cluster.nodes.node(at)).await.unwrap();
-            for (&oid, (tid, data)) in &site.objects {
-                assert!(
-                    reader.load(oid).await.unwrap().unwrap().data == data,
-                    "seed {seed}"
-                );
-                if data == BLOB {
-                    reader.load_blob(oid, *tid, std::io::sink()).await.unwrap();
-                }
+            .expect("success");
+        for (&oid, (tid, data)) in &site.objects {
+            assert!(
+                reader
+                    .load(oid)
+                    .await
+                    .expect("success")
+                    .expect("success")
+                    .data
+                    == data,
+                "seed {seed}"
+            );
+            if data == BLOB {
+                reader
+                    .load_blob(oid, *tid, std::io::sink())
+                    .await
+                    .expect("success");
             }
         }
     }
@@ -180,41 +191,43 @@ async fn zeo_is_freed_by_deleting_and_packing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_freed_by_deleting_and_compacting() {
-    for seed in SEEDS {
-        let cluster = SmallCluster::start::<Etcd>().await;
-        let mut rng = StdRng::seed_from_u64(seed);
-        let mut writer = client::<Etcd>(&cluster.nodes, 0).await;
-        // Few keys fill the volume with their history.
-        let keys = [1, 50, u32::MAX][(seed % 3) as usize];
-        let mut kept = 0;
-        fill("database space exceeded", async || {
-            let key = format!("junk/{}", rng.random_range(0..keys));
-            writer
-                .put(key, vec![1; rng.random_range(100_000..1_000_000)], None)
-                .await?;
-            writer.create(kept, value(kept)).await.map(|()| kept += 1)
-        })
-        .await;
+    Box::pin(fill_and_free_etcd(2)).await;
+}
 
-        let deleted = writer
-            .delete("junk/", Some(DeleteOptions::new().with_prefix()))
-            .await;
-        let revision = deleted
-            .expect("the deletion is accepted")
-            .header()
-            .unwrap()
-            .revision();
+async fn fill_and_free_etcd(seed: u64) {
+    let cluster = SmallCluster::start::<Etcd>().await;
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut writer = client::<Etcd>(&cluster.nodes, 0).await;
+    // Few keys fill the volume with their history.
+    let keys = [1, 50, u32::MAX][(seed % 3) as usize];
+    let mut kept = 0;
+    fill("database space exceeded", async || {
+        let key = format!("junk/{}", rng.random_range(0..keys));
         writer
-            .compact(revision, Some(CompactionOptions::new().with_physical()))
-            .await
-            .unwrap();
+            .put(key, vec![1; rng.random_range(100_000..1_000_000)], None)
+            .await?;
+        writer.create(kept, value(kept)).await.map(|()| kept += 1)
+    })
+    .await;
 
-        cluster.assert_freed_without_restart().await;
-        create_all(&mut writer, kept..kept + 1).await;
-        for at in 0..3 {
-            catch_up(&cluster.nodes, at).await;
-            assert_holds::<Etcd>(&cluster.nodes, at, kept + 1).await;
-        }
+    let deleted = writer
+        .delete("junk/", Some(DeleteOptions::new().with_prefix()))
+        .await;
+    let revision = deleted
+        .expect("the deletion is accepted")
+        .header()
+        .expect("success")
+        .revision();
+    writer
+        .compact(revision, Some(CompactionOptions::new().with_physical()))
+        .await
+        .expect("success");
+
+    cluster.assert_freed_without_restart().await;
+    create_all(&mut writer, kept..kept + 1).await;
+    for at in 0..3 {
+        catch_up(&cluster.nodes, at).await;
+        assert_holds::<Etcd>(&cluster.nodes, at, kept + 1).await;
     }
 }
 
@@ -241,4 +254,13 @@ async fn restarted_primary_serves_reads_on_a_disk_without_a_free_byte<W: Workloa
     }
     create_all(&mut reader, KEPT_KEYS..KEPT_KEYS + 1).await;
     assert_holds::<W>(&cluster.nodes, 0, KEPT_KEYS + 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "fills many volumes; runs with --full"]
+async fn volumes_that_were_filled_in_other_ways_are_freed() {
+    for seed in 3..6 {
+        Box::pin(fill_and_free_zeo(seed)).await;
+        Box::pin(fill_and_free_etcd(seed)).await;
+    }
 }

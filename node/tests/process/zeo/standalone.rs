@@ -120,3 +120,21 @@ async fn variable_of_the_other_interface_is_refused_by_name() {
     let expected = "STANDBY_QUOTA_BACKEND_BYTES applies only to --interface etcd";
     assert!(message.contains(expected), "{message}");
 }
+
+#[tokio::test]
+async fn sigterm_lets_a_voted_transaction_finish() {
+    use standby_zeo_protocol::{Oid, Tid};
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (node, address) = start(dir.path(), &["--client-listen=127.0.0.1:0"]).await;
+    let Zeo(mut client) = Zeo::connect_to(&address).await.expect("connect");
+    let id = client.begin();
+    client.store(id, (Oid(1), Tid::ZERO, b"form"));
+    client.vote(id).await.expect("voted");
+    let finish = async {
+        tokio::time::sleep(std::time::Duration::from_millis(700)).await;
+        client.finish(id).await
+    };
+    tokio::join!(terminate(node), finish)
+        .1
+        .expect("acknowledged");
+}

@@ -246,8 +246,12 @@ fn every_etcd_field_is_refused_on_a_zeo_cluster() {
     let schema = schema_of("StandbyCluster");
     let fields = &schema["properties"]["spec"]["properties"]["etcd"]["properties"];
     for field in fields.as_object().expect("etcd has fields").keys() {
-        let object = with_etcd(json!({ field: 20_000_000 }));
-        assert_rejected(None, &object, "the fields of etcd need interface: Etcd");
+        let (value, expected) = match field.as_str() {
+            // It needs `auth`, which is refused in turn.
+            "tenantQuota" => (json!("20Mi"), "tenantQuota needs auth"),
+            _ => (json!(20_000_000), "the fields of etcd need interface: Etcd"),
+        };
+        assert_rejected(None, &with_etcd(json!({ field: value })), expected);
     }
 }
 

@@ -31,6 +31,8 @@ fn group_is_added_changed_scaled_and_removed_without_blocking_a_write() {
     sim.settle_in(Phase::Healthy);
     sim.note("the volume of db-eu-2 is lost");
     sim.lose_volume("db-eu-2");
+    sim.step();
+    sim.advance(60_000);
     sim.settle_in(Phase::Healthy);
     sim.note("the host of db-eu-1 is deleted");
     sim.set_host(&sim.host_of("db-eu-1"), Host::Gone);

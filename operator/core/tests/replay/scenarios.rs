@@ -112,6 +112,9 @@ fn lost_volume_is_replaced_and_resynced() {
         sim.note(&format!("the volume of {which} is lost"));
         sim.lose_volume(which);
         sim.settle_in(Phase::Healthy);
+        sim.note("a minute later");
+        sim.advance(60_000);
+        sim.settle_in(Phase::Healthy);
         assert_eq!(sim.copies(), 3);
         sim.assert_transcript(name);
     }

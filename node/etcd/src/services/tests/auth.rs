@@ -239,7 +239,14 @@ async fn a_tenant_loses_new_keys_first_and_small_updates_last_and_can_always_cle
     assert_eq!(f.node.alarms(), []);
     assert_eq!(f.node.tenant_figures(ROOT), None);
     // Another node may have admitted a write.
-    let applied = run_as(&mut f.replication.machine.lock(), "a", put("a/late", "v"));
+    let applied = {
+        let mut machine = f.replication.machine.lock();
+        let mut entry = crate::auth::tests::entry(&machine, 0, "a", put("a/late", "v"));
+        entry.position.epoch = f.node.view().applied().epoch;
+        standby_interface::StateMachine::apply(&mut machine.state, &[entry])
+            .unwrap()
+            .remove(0)
+    };
     assert!(matches!(applied, Outcome::Put(Ok(_))));
 
     f.kv()
