@@ -59,7 +59,7 @@ pub fn run(destination: Option<&Path>) -> Result<()> {
         command.env("PATH", &path).current_dir(&book);
         command
     });
-    cargo::output(mermaid.arg("install"))?;
+    cargo::output(mermaid.arg("install").env("RUST_LOG", "warn"))?;
     match destination {
         Some(destination) => mdbook
             .args(["build", "--dest-dir"])

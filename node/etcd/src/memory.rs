@@ -9,6 +9,7 @@
 
 mod account;
 mod allowance;
+mod charged;
 mod footprint;
 mod pool;
 mod pressure;
@@ -36,9 +37,9 @@ use crate::limits::{
 pub(crate) use account::{Account, Charge};
 pub use allowance::Allowance;
 pub(crate) use allowance::Attempt;
+pub(crate) use charged::Purpose;
 pub(crate) use footprint::Footprint;
 use pool::Pool;
-pub(crate) use pool::Purpose;
 pub(crate) use pressure::Pressure;
 pub(crate) use reclaimer::Reclaimable;
 use reclaimer::Reclaimer;

@@ -8,7 +8,8 @@ use standby_interface::budget::Group;
 use tokio::sync::SemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
-use super::pool::{Charged, Pool, Purpose};
+use super::charged::{Charged, Purpose};
+use super::pool::Pool;
 use super::pressure::{Demand, Pressure};
 use super::tenants::Tenant;
 use crate::error::EtcdError;

@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use standby_interface::Limit;
 
 use super::account::Account;
-use super::pool::{Pool, Purpose};
+use super::charged::Purpose;
+use super::pool::Pool;
 use super::victims::{self, Holder, Reaction};
 use crate::limits::{MEMORY_TABLE_ENTRY_BYTES, RECLAIM_INTERVAL, TABLE_ENTRIES_MIN};
 

@@ -15,7 +15,7 @@ use standby_interface::budget::Group;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use super::pool::{Charged, Purpose};
+use super::charged::{Charged, Purpose};
 use super::pressure::Share;
 use crate::limits::{
     MEMORY_CONNECTION_BYTES, TENANT_BACKLOG_BYTES, TENANT_SMALL_WRITE_BYTES, TENANT_WRITE_WAIT,

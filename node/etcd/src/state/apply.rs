@@ -11,7 +11,7 @@ use standby_interface::MachineError;
 use super::core::Sweep;
 use super::counters;
 use super::index::{SweepBounds, Swept};
-use super::ledger::{self, Stored};
+use super::ledger::{Stored, counting};
 use super::responses::Responses;
 use super::write::{Group, Head, WriteTxn};
 use super::{EtcdState, Outcome, mirror, records, storage, txn, undecodable};
@@ -289,7 +289,7 @@ impl EtcdState {
             if let Some(ledger) = &group.ledger {
                 for (key, versions, memory_bytes) in freed {
                     let disk_bytes =
-                        ledger::disk_bytes(&core, &*self.shared.engine, &dropped[versions]);
+                        counting::disk_bytes(&core, &*self.shared.engine, &dropped[versions]);
                     let change = Stored {
                         disk_bytes: -disk_bytes.map_err(storage)?,
                         memory_bytes: -memory_bytes.cast_signed(),

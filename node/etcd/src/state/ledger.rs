@@ -7,20 +7,17 @@
 //! Nothing here is stored. A new region is counted from the index in steps, between the groups that are
 //! applied. Meanwhile only changes to the keys that the count has passed are booked.
 
+pub(super) mod counting;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{ControlFlow, Range};
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use standby_interface::MachineError;
-use standby_store::engine::{Engine, EngineError};
 
-use super::core::Core;
-use super::index::{KeyRange, Rev};
-use super::{EtcdState, records, storage};
 use crate::auth::AuthStore;
-use crate::limits::{LEDGER_VERSIONS_PER_STEP, QUOTA_RECORD_BYTES};
+use crate::limits::QUOTA_RECORD_BYTES;
 
 /// What some keys take, or a change in that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -147,105 +144,7 @@ impl Ledger {
     }
 }
 
-impl Region {
-    /// Counts further keys, until they have `versions_max` versions.
-    fn count(
-        &mut self,
-        core: &Core,
-        engine: &dyn Engine,
-        versions_max: usize,
-    ) -> Result<(), EngineError> {
-        let Some(from) = self.uncounted_from.take() else {
-            return Ok(());
-        };
-        let range = KeyRange::new(&from, self.end.as_deref().unwrap_or(&[0]));
-        let mut versions = 0;
-        let walked = core.index.visit_retained(range, |key, revs, memory_bytes| {
-            if versions >= versions_max {
-                return ControlFlow::Break(Ok(Bytes::copy_from_slice(key)));
-            }
-            versions += revs.len();
-            self.stored += match disk_bytes(core, engine, revs) {
-                Ok(disk_bytes) => Stored {
-                    disk_bytes,
-                    memory_bytes: (memory_bytes + core.leases.memory_of_key(key)).cast_signed(),
-                },
-                Err(error) => return ControlFlow::Break(Err(error)),
-            };
-            ControlFlow::Continue(())
-        });
-        self.uncounted_from = walked.break_value().transpose()?;
-        Ok(())
-    }
-}
-
 /// What a record of `bytes` counts.
 pub(super) const fn record_cost(bytes: usize) -> i64 {
     (bytes as u64 + QUOTA_RECORD_BYTES).cast_signed()
-}
-
-/// The size of the records of `revs`, which must be in the engine. This reads none of them.
-pub(super) fn disk_bytes(
-    core: &Core,
-    engine: &dyn Engine,
-    revs: &[Rev],
-) -> Result<i64, EngineError> {
-    let size = |rev: &Rev| match &core.sizes {
-        Some(sizes) => Ok(sizes.of(*rev).cast_signed()),
-        None => Ok(engine
-            .value_bytes(&records::lookup_key(*rev))?
-            .map_or(0, record_cost)),
-    };
-    revs.iter().map(size).sum()
-}
-
-impl EtcdState {
-    /// Counts what each tenant stores, now and from now on.
-    pub(crate) fn count_tenants(&mut self) -> Result<(), MachineError> {
-        self.shared.ledger.get_or_init(SharedLedger::default);
-        self.rebuild_ledger(&self.shared.core.read())
-    }
-
-    /// Counts all of `core` at once, so that the quota holds from the first request after a start or a resync.
-    pub(super) fn rebuild_ledger(&self, core: &Core) -> Result<(), MachineError> {
-        let Some(shared) = self.shared.ledger.get() else {
-            return Ok(());
-        };
-        let mut ledger = Ledger::default().with_tenants_of(&self.auth);
-        for region in &mut ledger.regions {
-            region
-                .count(core, &*self.shared.engine, usize::MAX)
-                .map_err(storage)?;
-        }
-        *shared.write() = ledger;
-        Ok(())
-    }
-
-    /// Follows a change of users or roles.
-    pub(super) fn update_tenants(&self) {
-        if let Some(shared) = self.shared.ledger.get() {
-            let ledger = shared.read().with_tenants_of(&self.auth);
-            *shared.write() = ledger;
-        }
-    }
-
-    /// Takes one step in counting the new regions, and returns whether there was any.
-    pub(super) fn continue_counting(&self) -> Result<bool, MachineError> {
-        let Some(shared) = self.shared.ledger.get() else {
-            return Ok(false);
-        };
-        let is_unfinished = |region: &Region| region.uncounted_from.is_some();
-        let Some(at) = shared.read().regions.iter().position(is_unfinished) else {
-            return Ok(false);
-        };
-        let mut region = shared.read().regions[at].clone();
-        let counted = region.count(
-            &self.shared.core.read(),
-            &*self.shared.engine,
-            LEDGER_VERSIONS_PER_STEP,
-        );
-        counted.map_err(storage)?;
-        shared.write().regions[at] = region;
-        Ok(true)
-    }
 }

@@ -1,0 +1,67 @@
+//! The memory that a connection, a tenant or all clients are charged, by its purpose.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use crate::limits::MEMORY_CONNECTION_BYTES;
+
+/// What memory is charged for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Connection,
+    /// A watcher, or a call that may stay open for days.
+    Stream,
+    /// A connection's table of HTTP/2 streams, which never shrinks.
+    Table,
+    /// Any other call.
+    Call,
+    /// A call whose task has not run yet, whether or not it is refused.
+    Queued,
+    Request,
+    /// A part of a response that the connection has taken but not written.
+    Frame,
+}
+
+impl Purpose {
+    const LASTING: [Self; 3] = [Self::Connection, Self::Stream, Self::Table];
+    const PASSING: [Self; 4] = [Self::Call, Self::Queued, Self::Request, Self::Frame];
+
+    pub(super) fn is_passing(self) -> bool {
+        Self::PASSING.contains(&self)
+    }
+}
+
+/// The charged bytes for each [`Purpose`].
+#[derive(Debug, Default)]
+pub(super) struct Charged([AtomicU64; Purpose::LASTING.len() + Purpose::PASSING.len()]);
+
+impl Charged {
+    pub fn add(&self, purpose: Purpose, bytes: u64) {
+        self.0[purpose as usize].fetch_add(bytes, Relaxed);
+    }
+
+    pub fn subtract(&self, purpose: Purpose, bytes: u64) {
+        self.0[purpose as usize].fetch_sub(bytes, Relaxed);
+    }
+
+    pub fn of(&self, purpose: Purpose) -> u64 {
+        self.0[purpose as usize].load(Relaxed)
+    }
+
+    pub fn connections(&self) -> u64 {
+        self.of(Purpose::Connection) / MEMORY_CONNECTION_BYTES
+    }
+
+    pub fn lasting(&self) -> u64 {
+        Purpose::LASTING
+            .into_iter()
+            .map(|purpose| self.of(purpose))
+            .sum()
+    }
+
+    pub fn passing(&self) -> u64 {
+        Purpose::PASSING
+            .into_iter()
+            .map(|purpose| self.of(purpose))
+            .sum()
+    }
+}
