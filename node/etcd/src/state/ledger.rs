@@ -1,5 +1,5 @@
 //! Counts what each tenant stores. A tenant is a user without the root role, and it stores every retained
-//! version in its writable ranges, whoever wrote it.
+//! version in its writable ranges, regardless of which user wrote it.
 //!
 //! Tenants' ranges may overlap. So the keys are cut into *regions* at every bound of a range. A change
 //! is booked to one region, and a tenant's usage is the sum of its regions.

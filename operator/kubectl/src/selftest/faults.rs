@@ -129,7 +129,7 @@ pub(super) async fn inject(
     }
     if spec.failover.mode == FailoverMode::Manual && !matches!(fault, Fault::Switchover) {
         return Err(Finding::failed(
-            "failover.mode is Manual, so writes would wait for the primary's return, or for a person",
+            "failover.mode is Manual, so writes would wait for the primary's return, or for manual intervention",
             "set failover.mode: Automatic, unless that is what you want",
         ));
     }

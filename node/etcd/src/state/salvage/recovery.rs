@@ -170,7 +170,9 @@ impl Sources<'_> {
             }
         })?;
         let unique = candidates.values().filter(|candidate| candidate.is_unique);
-        let nearest = unique.filter_map(|it| Some((it.revision, it.index?))).min();
+        let nearest = unique
+            .filter_map(|candidate| Some((candidate.revision, candidate.index?)))
+            .min();
         let (anchor_revision, anchor) =
             nearest.unwrap_or((self.head.revision + 1, self.applied.index.next()));
         Ok(start

@@ -147,7 +147,10 @@ impl Stretch {
             let main = replay.revision;
             let changes: Vec<_> = (0..).map(|sub| Rev { main, sub }).zip(changes).collect();
             // An entry that a survivor contradicts was refused.
-            if !is_valid || changes.is_empty() || changes.iter().any(|it| self.contradicts(it)) {
+            if !is_valid
+                || changes.is_empty()
+                || changes.iter().any(|change| self.contradicts(change))
+            {
                 continue;
             }
             for (rev, kv) in changes {
