@@ -37,6 +37,8 @@ pub struct WatchCounts {
     pub watchers: usize,
     /// Watchers that are reading history.
     pub unsynced: usize,
+    /// Events that wait in the streams' queues.
+    pub pending_events: usize,
 }
 
 /// All watch streams and watchers of a node.
@@ -97,6 +99,11 @@ impl WatchCore {
                 .streams
                 .values()
                 .map(|stream| stream.unsynced.len())
+                .sum(),
+            pending_events: self
+                .streams
+                .values()
+                .map(|stream| stream.queue.events())
                 .sum(),
         }
     }

@@ -11,6 +11,7 @@ struct WatchMetrics {
     streams: IntGauge,
     watchers: IntGauge,
     slow: IntGauge,
+    pending_events: IntGauge,
 }
 
 /// Registers the hub's metrics in `registry`.
@@ -32,15 +33,24 @@ pub fn register_metrics(hub: &WatchHub, registry: &Registry) -> Result<(), prome
             "etcd_debugging_mvcc_slow_watcher_total",
             "Total number of unsynced slow watchers.",
         )?,
+        pending_events: IntGauge::new(
+            "etcd_debugging_mvcc_pending_events_total",
+            "Events that wait to be sent to watchers.",
+        )?,
     }))
 }
 
 impl Collector for WatchMetrics {
     fn desc(&self) -> Vec<&Desc> {
-        [&self.streams, &self.watchers, &self.slow]
-            .into_iter()
-            .flat_map(Collector::desc)
-            .collect()
+        [
+            &self.streams,
+            &self.watchers,
+            &self.slow,
+            &self.pending_events,
+        ]
+        .into_iter()
+        .flat_map(Collector::desc)
+        .collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
@@ -49,6 +59,7 @@ impl Collector for WatchMetrics {
             (&self.streams, counts.streams),
             (&self.watchers, counts.watchers),
             (&self.slow, counts.unsynced),
+            (&self.pending_events, counts.pending_events),
         ];
         for (gauge, count) in shown {
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));

@@ -320,6 +320,10 @@ impl Queue {
         self.items.iter()
     }
 
+    pub(super) fn events(&self) -> usize {
+        self.events
+    }
+
     /// Approximate size of the queued items in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {

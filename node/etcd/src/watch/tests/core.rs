@@ -284,6 +284,17 @@ fn history_read_for_a_canceled_watch_is_dropped_even_if_its_id_is_reused() {
 }
 
 #[test]
+fn events_count_as_pending_for_each_watcher_until_they_are_sent() {
+    let mut harness = Harness::new();
+    harness.create("a", "", 0);
+    harness.create("a", "", 0);
+    harness.apply("a");
+    assert_eq!(harness.core.counts().pending_events, 2);
+    harness.drain();
+    assert_eq!(harness.core.counts().pending_events, 0);
+}
+
+#[test]
 fn slow_watcher_becomes_unsynced_and_misses_nothing() {
     let mut harness = Harness::new();
     harness.create("a", "", 0);
