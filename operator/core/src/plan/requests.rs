@@ -7,7 +7,7 @@ use standby_api::reasons::{Fault, Phase};
 use standby_core::{Epoch, View};
 
 use crate::assess::{Situation, ViewRecovery};
-use crate::model::Observation;
+use crate::model::{Observation, PhaseExt};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
@@ -188,28 +188,7 @@ fn switchover(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) ->
         Phase::Adopting | Phase::Establishing | Phase::DroppingPendingStandby => {
             return waiting(situation);
         }
-        Phase::ViewUnknown
-        | Phase::AwaitingNodes
-        | Phase::FirstView
-        | Phase::Recovering
-        | Phase::RecoveryBlocked
-        | Phase::Healthy
-        | Phase::Alone
-        | Phase::ReplacingSynchronous
-        | Phase::PrimaryFenced
-        | Phase::Suspected
-        | Phase::Confirming
-        | Phase::FailoverThrottled
-        | Phase::FailoverBlocked
-        | Phase::Starting
-        | Phase::AwaitingManualFailover
-        | Phase::Hibernating
-        | Phase::Hibernated
-        | Phase::Deleting
-        | Phase::Replica
-        | Phase::Demoting
-        | Phase::PromotingSite
-        | Phase::Superseded => {}
+        _ => {}
     }
     let wanted = match switchover::check_request(observation, view, request) {
         Ok(wanted) => wanted,
@@ -242,33 +221,11 @@ fn promote(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) -> Ve
         Phase::FailingOver if is_target => accepted(&situation.why),
         Phase::SwitchingOver => accepted(&situation.why),
         Phase::Adopting | Phase::Confirming | Phase::Starting => waiting(situation),
-        Phase::Establishing
-        | Phase::Healthy
-        | Phase::Alone
-        | Phase::ReplacingSynchronous
-        | Phase::DroppingPendingStandby
-        | Phase::PreparingSwitchover => refused(format!(
+        phase if phase.has_stable_primary() => refused(format!(
             "the primary is working ({}): use standby.dev/switchover={name}@{}",
             situation.why, view.epoch
         )),
-        Phase::ViewUnknown
-        | Phase::AwaitingNodes
-        | Phase::FirstView
-        | Phase::Recovering
-        | Phase::RecoveryBlocked
-        | Phase::PrimaryFenced
-        | Phase::Suspected
-        | Phase::FailoverThrottled
-        | Phase::FailingOver
-        | Phase::FailoverBlocked
-        | Phase::AwaitingManualFailover
-        | Phase::Hibernating
-        | Phase::Hibernated
-        | Phase::Deleting
-        | Phase::Replica
-        | Phase::Demoting
-        | Phase::PromotingSite
-        | Phase::Superseded => match candidates::verdicts(ctx)
+        _ => match candidates::verdicts(ctx)
             .iter()
             .find(|candidate| candidate.name == *name)
         {

@@ -114,6 +114,7 @@ pub fn relays_with_fallback(observation: &Observation, tracker: &Tracker) -> Vec
 }
 
 /// Whether more hosts lack a relay than the primary can serve, so that followers serve the others.
+/// It stays true when [`relay_fallbacks`] drops a stalled follower, which must still send its clients away.
 #[must_use]
 pub fn followers_replace_relays(observation: &Observation) -> bool {
     observation.cluster.relay.as_ref().is_some_and(|relay| {

@@ -40,36 +40,7 @@ pub(super) fn manual_options(ctx: Context<'_>, situation: &Situation) -> Vec<Man
         (Phase::Suspected, Some(view)) => {
             options.extend(failover::unknown_primary_options(observation, view));
         }
-        (
-            Phase::ViewUnknown
-            | Phase::AwaitingNodes
-            | Phase::FirstView
-            | Phase::Recovering
-            | Phase::Adopting
-            | Phase::Establishing
-            | Phase::Healthy
-            | Phase::Alone
-            | Phase::ReplacingSynchronous
-            | Phase::DroppingPendingStandby
-            | Phase::PreparingSwitchover
-            | Phase::SwitchingOver
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::Confirming
-            | Phase::FailoverThrottled
-            | Phase::FailingOver
-            | Phase::FailoverBlocked
-            | Phase::Starting
-            | Phase::AwaitingManualFailover
-            | Phase::Hibernating
-            | Phase::Hibernated
-            | Phase::Deleting
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded,
-            view,
-        ) => {
+        (_, view) => {
             if let Some(view) = view.filter(|_| situation.standby_missing) {
                 options.extend(failover::refused_primary_options(
                     observation,
