@@ -16,6 +16,7 @@ use clap::ValueEnum as _;
 pub(crate) use self::hosted::{Hosted, Size, with_control_plane};
 pub(crate) use self::results::Outcome;
 use self::results::Results;
+use crate::rounds::rotating;
 use crate::stores::{Comparison, Fault, Store, StoreName};
 use crate::{existing_file, parse_output_path, save};
 use standby_e2e::cluster::Cluster;
@@ -30,6 +31,9 @@ pub struct Options {
     /// How many times to inject each fault.
     #[arg(long, default_value_t = 5)]
     kills: usize,
+    /// How many times to measure each store. The stores take turns, and the costs are medians.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
     /// The duration of the measurement without faults.
     #[arg(long, default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=3_600))]
     seconds: u64,
@@ -75,6 +79,7 @@ pub async fn run(options: &Options, number: u8, json: Option<&Path>) -> Result<(
         };
         let mut names = StoreName::value_variants().to_vec();
         names.retain(|name| options.only.is_empty() || options.only.contains(name));
+        let names: Vec<_> = rotating(&names, options.rounds.into()).copied().collect();
         let profile = crate::profile(options.fast);
         outcome = Box::pin(bench.compare(&cluster, &names, profile, &progress)).await;
     }
@@ -105,7 +110,7 @@ impl Comparison for Bench<'_> {
             let duration = Duration::from_secs(options.seconds);
             let cost = cost::measure(&store.processes().await?, hosted.clients, duration).await?;
             progress.println(&format!("  {name}: {}", serde_json::to_string(&cost)?));
-            self.results.costs.insert(name, cost);
+            self.results.add_cost(name, cost);
             for fault in (0..options.kills).flat_map(|_| Fault::ALL) {
                 let outcome = Box::pin(inject(store, fault, hosted)).await;
                 let outcome = outcome.with_context(|| format!("{fault} on {name}"))?;

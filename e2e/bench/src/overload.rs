@@ -39,6 +39,14 @@ pub struct Options {
     /// In place of the cases, measure what a quiet tenant sees of a noisy one.
     #[arg(long, conflicts_with = "figure")]
     tenants: bool,
+    /// The loads of the noisy tenant (comma-separated). Default: all.
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        requires = "tenants"
+    )]
+    noises: Vec<tenants::Noise>,
     /// Run this standby-node instead of compiling a release build.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     node: Option<PathBuf>,

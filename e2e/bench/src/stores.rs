@@ -121,6 +121,21 @@ pub(crate) trait Store {
 /// The CPU request of the nodes in the README.
 pub(crate) const RECOMMENDED_MILLICORES: usize = 500;
 
+/// Gives the nodes of `manifest` the README's memory limit and a CPU request, and its relays half of that.
+pub(crate) fn with_resources(manifest: &str, millicores: usize) -> String {
+    let mut manifest: serde_json::Value =
+        serde_yaml::from_str(manifest).expect("the harness writes valid YAML");
+    manifest["spec"]["storage"]["size"] = "4Gi".into();
+    let requests = |millicores| json!({"requests": {"cpu": format!("{millicores}m")}});
+    if let Some(relay) = manifest["spec"].get_mut("relay") {
+        let container = json!({"name": "relay", "resources": requests(millicores / 2)});
+        relay["podTemplate"] = json!({"spec": {"containers": [container]}});
+    }
+    manifest["spec"]["resources"] = requests(millicores);
+    manifest["spec"]["resources"]["limits"] = json!({"memory": "1Gi"});
+    serde_yaml::to_string(&manifest).expect("YAML can express any JSON")
+}
+
 /// A benchmark that runs on any store.
 pub(crate) trait Comparison {
     /// The CPU request of each node and of each member of etcd, in millicores. A relay has half of it.
@@ -200,18 +215,9 @@ impl<'a> StandbyStore<'a> {
             StoreName::MemberPorts => (Address::MemberPorts, MEMBER_RELAY),
             StoreName::Ha | StoreName::Etcd => (Address::HighAvailability, ""),
         };
-        let manifest = unthrottled_manifest("db") + relay;
-        let mut manifest: serde_json::Value = serde_yaml::from_str(&manifest)?;
-        manifest["spec"]["storage"]["size"] = "4Gi".into();
-        let requests = |millicores| json!({"requests": {"cpu": format!("{millicores}m")}});
-        if let Some(relay) = manifest["spec"].get_mut("relay") {
-            let container = json!({"name": "relay", "resources": requests(millicores / 2)});
-            relay["podTemplate"] = json!({"spec": {"containers": [container]}});
-        }
-        manifest["spec"]["resources"] = requests(millicores);
-        manifest["spec"]["resources"]["limits"] = json!({"memory": "1Gi"});
+        let manifest = with_resources(&(unthrottled_manifest("db") + relay), millicores);
         let store = Self {
-            db: Database::apply(cluster, namespace, &serde_yaml::to_string(&manifest)?).await?,
+            db: Database::apply(cluster, namespace, &manifest).await?,
             address,
             victim: None,
             killed_in: None,

@@ -30,6 +30,21 @@ pub(super) struct Cost {
     pub machine_busy_percent: f64,
 }
 
+impl Cost {
+    /// The median of each figure.
+    pub fn median(rounds: &[Self]) -> Self {
+        let median = |figure: fn(&Self) -> f64| {
+            percentile(&rounds.iter().map(figure).collect::<Vec<_>>(), 50).unwrap_or_default()
+        };
+        Self {
+            cpu_percent: median(|cost| cost.cpu_percent),
+            peak_mib: median(|cost| cost.peak_mib),
+            p99_ms: median(|cost| cost.p99_ms),
+            machine_busy_percent: median(|cost| cost.machine_busy_percent),
+        }
+    }
+}
+
 pub(super) async fn measure(
     processes: &[u32],
     clients: &Clients,

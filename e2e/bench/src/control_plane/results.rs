@@ -45,7 +45,10 @@ pub(super) struct Results {
     cases: Vec<Case>,
     /// etcd's `cpu` and `memory`, divided by Standby's with its relays.
     ratios: BTreeMap<String, f64>,
-    pub costs: BTreeMap<StoreName, Cost>,
+    /// The medians of `rounds`.
+    costs: BTreeMap<StoreName, Cost>,
+    #[serde(default)]
+    rounds: BTreeMap<StoreName, Vec<Cost>>,
 }
 
 impl Results {
@@ -57,7 +60,12 @@ impl Results {
             let results = parse().with_context(|| {
                 format!("--from {}: not from `bench control-plane`", file.display())
             })?;
-            combined.costs.extend(results.costs);
+            for (store, median) in results.costs {
+                // The files of earlier versions have one round, and no list.
+                for &cost in results.rounds.get(&store).unwrap_or(&vec![median]) {
+                    combined.add_cost(store, cost);
+                }
+            }
             for Case {
                 store, fault, runs, ..
             } in results.cases
@@ -68,6 +76,12 @@ impl Results {
             }
         }
         Ok(combined)
+    }
+
+    pub fn add_cost(&mut self, store: StoreName, cost: Cost) {
+        let rounds = self.rounds.entry(store).or_default();
+        rounds.push(cost);
+        self.costs.insert(store, Cost::median(rounds));
     }
 
     pub fn add(&mut self, store: StoreName, fault: Fault, run: Outcome) {

@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use super::Setup;
 use super::cases::{Client, FAULTS, FailoverCase};
 use super::results::{Requests, Results};
+use crate::stores::{RECOMMENDED_MILLICORES, with_resources};
 use standby_e2e::cluster::Cluster;
 use standby_e2e::database::{self, Database};
 use standby_e2e::error::Result;
@@ -40,6 +41,7 @@ pub(super) async fn measure(setup: &Setup<'_>, results: &mut Results) -> Result<
         {
             manifest += database::RELAY;
         }
+        let manifest = with_resources(&manifest, RECOMMENDED_MILLICORES);
         let db = Database::apply(&cluster, &namespace.name, &manifest).await?;
         Box::pin(measure_etcd(setup, &db, &etcd, results)).await?;
         // Its pods terminate while those of the next cluster start.
@@ -57,6 +59,7 @@ pub(super) async fn measure(setup: &Setup<'_>, results: &mut Results) -> Result<
         let manifest = Interface::Zeo.select_in(&database::unthrottled_manifest("zeo"))
             + database::RELAY
             + "  tls:\n    client: Disabled\n";
+        let manifest = with_resources(&manifest, RECOMMENDED_MILLICORES);
         let db = Database::apply(&cluster, &namespace.name, &manifest).await?;
         for case in zeo {
             let run = async || Box::pin(fail_zeo(&db, case, results)).await;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use clap::ValueEnum;
 use etcd_client::{Client, ConnectOptions, Permission};
 use serde::Serialize;
 use standby_e2e::command::poll_until;
@@ -14,7 +15,8 @@ use standby_e2e::progress::Progress;
 use standby_testkit::overload::{Crowd, Pace, Script};
 use standby_testkit::{Cgroup, connect};
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
+use tokio::runtime::Handle;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::{CALL_TIMEOUT, Options, PAUSE, Server, with_members};
@@ -24,9 +26,9 @@ const PASSWORD: &str = "example";
 const OBJECT_BYTES: usize = 5_000;
 const ALONE: Duration = Duration::from_secs(3);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-enum Noise {
+pub(super) enum Noise {
     Objects,
     Events,
     HotLoop,
@@ -66,20 +68,16 @@ pub(super) async fn run(
     options: &Options,
     progress: &Progress,
 ) -> Result<Results> {
-    use Noise::{Connections, Events, HotLoop, LargePuts, Listings, Objects, Watchers};
+    let noises = if options.noises.is_empty() {
+        Noise::value_variants()
+    } else {
+        &options.noises
+    };
     let mut tenants = Vec::new();
-    for noise in [
-        Objects,
-        Events,
-        HotLoop,
-        Listings,
-        LargePuts,
-        Connections,
-        Watchers,
-    ] {
+    for &noise in noises {
         for (system, node) in [("standby", Some(node)), ("etcd", None)] {
             let mut flags = Vec::new();
-            if matches!(noise, Objects | Events | HotLoop) {
+            if matches!(noise, Noise::Objects | Noise::Events | Noise::HotLoop) {
                 flags.push(format!("--quota-backend-bytes={}", 64 << 20));
                 flags.push("--auto-compaction-retention=5m".to_owned());
                 flags.extend(node.map(|_| "--tenant-quota-bytes=16Mi".to_owned()));
@@ -142,28 +140,40 @@ async fn measure(url: &str, noise: Noise, options: &Options) -> Result<(Seen, Se
         }
     }
     admin.auth_enable().await?;
-    let log_in = async |name: &str| {
-        let login = admin
-            .auth_client()
-            .authenticate(name.to_owned(), PASSWORD.to_owned())
-            .await?;
-        anyhow::Ok(Tenant {
-            client: Client::connect([url], Some(ConnectOptions::new().with_user(name, PASSWORD)))
-                .await?,
-            address: url.trim_start_matches("http://").to_owned(),
-            token: login.token().to_owned(),
-        })
+    let neighbor = Tenant::log_in(url, "noisy").await?;
+    // The noise would delay the quiet tenant's tasks in a shared runtime, before any server sees them.
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let (url, duration) = (url.to_owned(), Duration::from_secs(options.seconds));
+    let shared_runtime = Handle::current();
+    let observe = async move || {
+        let quiet = Tenant::log_in(&url, "quiet").await?;
+        let alone = quiet.observe(ALONE).await?;
+        let _running = {
+            let _entered = shared_runtime.enter();
+            neighbor.make(noise)
+        };
+        Ok((alone, quiet.observe(duration).await?))
     };
-    let (quiet, neighbor) = (log_in("quiet").await?, log_in("noisy").await?);
-    let alone = quiet.observe(ALONE).await?;
-    let _running = neighbor.make(noise);
-    Ok((
-        alone,
-        quiet.observe(Duration::from_secs(options.seconds)).await?,
-    ))
+    spawn_blocking(move || runtime.block_on(observe())).await?
 }
 
 impl Tenant {
+    async fn log_in(url: &str, name: &str) -> Result<Self> {
+        let credentials = ConnectOptions::new().with_user(name, PASSWORD);
+        let client = Client::connect([url], Some(credentials)).await?;
+        let login = client
+            .auth_client()
+            .authenticate(name.to_owned(), PASSWORD.to_owned())
+            .await?;
+        Ok(Self {
+            client,
+            address: url.trim_start_matches("http://").to_owned(),
+            token: login.token().to_owned(),
+        })
+    }
+
     async fn observe(&self, duration: Duration) -> Result<Seen> {
         let renew = async || {
             Ok(self

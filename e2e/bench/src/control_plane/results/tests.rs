@@ -63,3 +63,14 @@ fn separate_runs_combine_into_the_worst_request_and_the_sums() {
         "{chart}"
     );
 }
+
+#[test]
+fn the_ratios_compare_the_medians_of_the_rounds() {
+    let mut results = Results::default();
+    for (cpu_percent, peak_mib) in [(20.0, 900.0), (90.0, 100.0), (10.0, 50.0)] {
+        results.add_cost(StoreName::Relay, cost(cpu_percent, peak_mib));
+        results.add_cost(StoreName::Etcd, cost(30.0, 400.0));
+    }
+    results.summarize();
+    assert_eq!(json!(results.ratios), json!({"cpu": 1.5, "memory": 4.0}));
+}
