@@ -4,7 +4,7 @@
 //! Such a connection would outlast the relay's absence, and then hang if the primary's host went
 //! silent. A node recognizes it by the name that it asked for, and by a source address
 //! that is no relay's. It does not know the client's host, so whenever any host gets its relay back,
-//! all such clients reconnect.
+//! all such clients reconnect, one after another.
 //!
 //! Relays have no connection to the operator. So nodes also pass on which relays lack CPU, and which of
 //! those may be bypassed.
@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
+use crate::departures::{Announcement, Departure};
 use crate::limits::{SERVICE_UPDATE, SERVICE_UPDATE_MAX};
 
 /// The end of the name of a relay's Service.
@@ -27,6 +28,8 @@ const RELAY_SUFFIX: &str = "-relay";
 const CLIENT_SERVICE_SUFFIXES: [&str; 3] = ["-rw", "-ro", "-r"];
 /// The end of the name of the Service under which each node has a name.
 const NODES_SUFFIX: &str = "-nodes";
+/// The period in which clients return to their relay.
+const RETURN_PERIOD_MS: u64 = 30_000;
 
 /// What a node knows of the relays. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -46,10 +49,10 @@ struct Inner {
 }
 
 /// Why the clients that bypass their relay should reconnect.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 enum Cause {
+    RelayReturned(Arc<Announcement>),
     #[default]
-    RelayReturned,
     NodeStalled,
 }
 
@@ -182,17 +185,26 @@ impl Bypasses {
         returned.notified().await;
         loop {
             sleep(SERVICE_UPDATE + service_delay).await;
-            self.0.must_reconnect.send_replace(Cause::RelayReturned);
+            self.announce_return();
             if timeout(SERVICE_UPDATE_MAX, returned.notified())
                 .await
                 .is_err()
             {
                 if self.0.hosts.lock().is_empty() {
-                    self.0.must_reconnect.send_replace(Cause::RelayReturned);
+                    self.announce_return();
                 }
                 returned.notified().await;
             }
         }
+    }
+
+    fn announce_return(&self) {
+        let gradual = Announcement::new(Departure::Gradual {
+            period_ms: RETURN_PERIOD_MS,
+        });
+        self.0
+            .must_reconnect
+            .send_replace(Cause::RelayReturned(gradual));
     }
 
     /// Whether a client that asked for `server_name` from `source` has bypassed its relay. An IP
@@ -215,7 +227,7 @@ impl Bypasses {
         async move {
             // The sender lives as long as `bypasses`.
             while signals.changed().await.is_ok() {
-                let cause = *signals.borrow();
+                let cause = signals.borrow().clone();
                 // An alias may stand for another Service, whose clients gain nothing from a relay's return.
                 let name = server_name()
                     .filter(|name| matches!(cause, Cause::NodeStalled) || names_relay(name));
@@ -223,6 +235,9 @@ impl Bypasses {
                     .zip(source)
                     .is_some_and(|(name, source)| bypasses.is_bypass(name, source))
                 {
+                    if let Cause::RelayReturned(announcement) = cause {
+                        announcement.wait_until_due().await;
+                    }
                     return;
                 }
             }

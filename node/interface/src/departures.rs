@@ -31,22 +31,23 @@ pub enum Departure {
     },
 }
 
+/// Gives each of the connections that must leave its turn.
 #[derive(Debug)]
-struct Announcement {
+pub(crate) struct Announcement {
     departure: Departure,
     /// How many of its connections have received this.
     received: AtomicU64,
 }
 
 impl Announcement {
-    fn new(departure: Departure) -> Arc<Self> {
+    pub fn new(departure: Departure) -> Arc<Self> {
         Arc::new(Self {
             departure,
             received: AtomicU64::new(0),
         })
     }
 
-    async fn wait_until_due(&self) -> Departure {
+    pub async fn wait_until_due(&self) -> Departure {
         if let Departure::Gradual { period_ms } = self.departure {
             let position = self.received.fetch_add(1, Ordering::Relaxed);
             sleep(Duration::from_millis(

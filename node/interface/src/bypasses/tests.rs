@@ -1,4 +1,4 @@
-use futures::FutureExt as _;
+use futures::future::join_all;
 
 use super::*;
 
@@ -13,6 +13,30 @@ fn started(hosts: &[&str]) -> Bypasses {
 
 fn set(bypasses: &Bypasses, hosts: &[&str]) {
     bypasses.set_hosts(hosts.iter().map(ToString::to_string).collect());
+}
+
+async fn leaves_soon(client: impl Future<Output = ()>) -> bool {
+    timeout(Duration::from_millis(100), client).await.is_ok()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crowd_returns_to_its_relay_gradually() {
+    let bypasses = started(&["a"]);
+    let client = async |_| {
+        bypasses
+            .must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok())
+            .await;
+        tokio::time::Instant::now()
+    };
+    set(&bypasses, &[]);
+    let mut left_at = join_all((0..3_000).map(client)).await;
+    left_at.sort();
+    assert!(
+        left_at
+            .windows(101)
+            .all(|times| times[100] - times[0] >= Duration::from_secs(1))
+    );
+    assert!(left_at[2_999] - left_at[0] <= Duration::from_millis(RETURN_PERIOD_MS));
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,7 +56,7 @@ async fn only_clients_that_named_the_relay_and_bypassed_it_reconnect() {
         clients.map(|(name, source)| bypasses.must_reconnect(move || name, source.parse().ok()));
     set(&bypasses, &["b"]);
     sleep(2 * SERVICE_DELAY).await;
-    let reconnects = clients.map(|client| client.now_or_never().is_some());
+    let reconnects = join_all(clients.map(leaves_soon)).await;
     assert_eq!(reconnects, [true, true, false, false, false]);
 }
 
@@ -43,15 +67,15 @@ async fn clients_reconnect_only_after_a_relay_has_returned_to_the_service() {
     let mut early = client();
     set(&bypasses, &["a", "b"]);
     sleep(2 * SERVICE_DELAY).await;
-    assert_eq!((&mut early).now_or_never(), None);
+    assert!(!leaves_soon(&mut early).await);
 
     set(&bypasses, &[]);
     sleep(SERVICE_DELAY).await;
-    assert_eq!((&mut early).now_or_never(), None);
+    assert!(!leaves_soon(&mut early).await);
     // The Service may still have led this one past the relay.
     let late = client();
     sleep(SERVICE_DELAY).await;
-    assert_eq!(early.now_or_never().and(late.now_or_never()), Some(()));
+    assert!(leaves_soon(early).await && leaves_soon(late).await);
 }
 
 #[tokio::test(start_paused = true)]
@@ -62,6 +86,6 @@ async fn a_client_of_a_late_service_reconnects_unless_a_relay_is_still_missing()
         sleep(2 * SERVICE_DELAY).await;
         let client = bypasses.must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok());
         sleep(SERVICE_UPDATE_MAX).await;
-        assert_eq!(client.now_or_never().is_some(), reconnects);
+        assert_eq!(leaves_soon(client).await, reconnects);
     }
 }
