@@ -69,6 +69,20 @@ async fn fill<E: std::fmt::Display>(refusal: &str, mut write: impl AsyncFnMut() 
     }
 }
 
+/// Repeats a commit that is refused for lack of space. A node learns of a pack's gain only at its next poll.
+async fn once_accepted<T>(mut commit: impl AsyncFnMut() -> Result<T, ClientError>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(10);
+    loop {
+        let error = match commit().await {
+            Ok(result) => return result,
+            Err(error) => error.to_string(),
+        };
+        let is_full = error.contains(standby_core::texts::DISK_TOO_FULL);
+        assert!(is_full && Instant::now() < deadline, "{error}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
 /// A record with `bytes` of text, and references to the `children`.
 fn record(bytes: usize, children: impl Iterator<Item = Oid>) -> Vec<u8> {
     let mut data = format!("capp\nPage\n.(V{}\n", "x".repeat(bytes)).into_bytes();
@@ -149,20 +163,12 @@ async fn fill_and_free_zeo(seed: u64) {
     pack(&cluster.nodes);
     site.objects.retain(|_, _| rng.random_bool(0.3));
     let root = record(200_000, site.objects.keys().copied());
-    // The node learns of the pack's gain at its next poll.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    site.root = site
-        .client
-        .commit(&[(Oid::ROOT, site.root, &root)])
-        .await
-        .expect("the deletion is accepted");
+    site.root =
+        once_accepted(async || site.client.commit(&[(Oid::ROOT, site.root, &root)]).await).await;
     pack(&cluster.nodes);
 
     cluster.assert_freed_without_restart().await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    site.save(Oid(created + 1), 1 << 20, true)
-        .await
-        .expect("uploads resume");
+    once_accepted(async || site.save(Oid(created + 1), 1 << 20, true).await).await;
     for at in 0..3 {
         catch_up(&cluster.nodes, at).await;
         let Zeo(mut reader) = Zeo::read_only(cluster.nodes.node(at))
