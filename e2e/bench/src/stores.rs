@@ -17,7 +17,7 @@ use standby_e2e::cluster::Cluster;
 use standby_e2e::cluster::layout::{HOSTS, HostName};
 use standby_e2e::database::{Database, MEMBER_RELAY, NODE_CONTAINER, RELAY, unthrottled_manifest};
 use standby_e2e::failover::switch_over_to;
-use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
+use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
 use standby_e2e::load::application::{Address, Application};
 use standby_e2e::progress::Progress;
 use standby_e2e::{faults, operator};
@@ -300,7 +300,14 @@ impl Store for StandbyStore<'_> {
 
     async fn heal(&mut self) -> Result<()> {
         if let Some(epoch) = self.killed_in.take() {
-            self.db.wait_for_failover_after(epoch).await?;
+            // The failover's record never gets its times if a starved operator loses the election meanwhile.
+            self.db
+                .wait_for_status("a later epoch", FAILOVER_TIMEOUT, |status| {
+                    (status.epoch > Some(epoch))
+                        .then_some(())
+                        .ok_or_else(|| format!("{:?}", status.phase))
+                })
+                .await?;
         }
         faults::heal(self.db.cluster).await?;
         if let Some(victim) = self.victim.take() {

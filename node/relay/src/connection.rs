@@ -14,7 +14,7 @@ use crate::address::NodeAddress;
 use crate::cluster::{Access, Event};
 use crate::limits::{
     ABANDONED_AFTER, ABANDONED_CHECK_INTERVAL, CONNECT_PAUSE_MAX, CONNECT_PAUSE_MIN,
-    CONNECT_TIMEOUT, PACING_PERIOD, REFUSAL_WITHIN, STOPPING_HOLD,
+    CONNECT_TIMEOUT, PACING_EXTENDED_FOR, PACING_PERIOD, REFUSAL_WITHIN, STOPPING_HOLD,
 };
 use crate::metrics::Reason;
 use crate::pipe::{self, End};
@@ -95,7 +95,7 @@ async fn relay(state: &State, client: &TcpStream, route: Route) {
         biased;
         () = upstream.registration.must_reset() => End::Broken,
         () = flow.lost() => End::Lost,
-        end = pipe::run(client, &upstream.server, &flow, &state.backlogs) => end,
+        end = pipe::run(client, &upstream.server, &flow, state) => end,
     };
     if route.access == Access::ReadOnly && connected_at.elapsed() < REFUSAL_WITHIN {
         state.record(upstream.node, Event::ReaderRefused);
@@ -109,6 +109,8 @@ async fn relay(state: &State, client: &TcpStream, route: Route) {
     if end != End::Closed {
         pipe::reset(client);
         pipe::reset(&upstream.server);
+        // Closing the sockets costs more than a copy, and thousands may end at once.
+        state.response_turns.take().await;
     }
 }
 
@@ -184,7 +186,7 @@ async fn connect_to_node(
         }
         let attempt = async {
             if let Some(since) = destination.paced_since {
-                pace(since).await;
+                pace(state, since).await;
             }
             let connected = connect(&destination).await;
             if let Err(error) = &connected {
@@ -212,9 +214,18 @@ async fn connect_to_node(
     }
 }
 
+/// Delays the connection of a client that another port serves. While the relay is congested, the handshake
+/// would only delay the requests on that port, so the connection waits for a further period.
+async fn pace(state: &State, since: Instant) {
+    wait_within_period(since).await;
+    while since.elapsed() < PACING_EXTENDED_FOR && state.request_turns.is_congested().await {
+        wait_within_period(Instant::now()).await;
+    }
+}
+
 /// Waits until a random moment of the period that began at `since`. Unlike a rate for each relay, this
 /// also spreads the connections of hundreds of sidecars.
-async fn pace(since: Instant) {
+async fn wait_within_period(since: Instant) {
     let [share, ..] = RandomState::new().hash_one(()).to_le_bytes();
     let due = since + PACING_PERIOD * u32::from(share) / u32::from(u8::MAX);
     sleep_until(due.into()).await;

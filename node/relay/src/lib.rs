@@ -22,6 +22,7 @@ pub mod report;
 mod server;
 mod starvation;
 mod state;
+mod turns;
 mod watcher;
 
 pub use options::Options;

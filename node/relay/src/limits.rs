@@ -33,6 +33,12 @@ pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 /// The kernel's memory for one direction of a connection whose reader has stopped. It is a receive
 /// and a send buffer, each doubled by Linux.
 pub const BACKLOG_BYTES: u64 = 4 * SOCKET_BUFFER_BYTES as u64;
+/// The copies toward the nodes in one pass over the relay's tasks.
+pub const REQUEST_TURNS: usize = 128;
+/// The copies toward the clients, and the resets, in one such pass.
+pub const RESPONSE_TURNS: usize = 2 * REQUEST_TURNS;
+/// The wait for a turn from which the relay counts as congested.
+pub const CONGESTED_AFTER: Duration = Duration::from_millis(100);
 
 /// Interval between pings to a node.
 pub const PING_INTERVAL: Duration = Duration::from_millis(200);
@@ -82,6 +88,8 @@ pub const MEMBER_EXCLUDED_FOR: Duration = Duration::from_secs(30);
 /// The period over which a returning node gets the held connections. It is less than the 20 s that
 /// gRPC allows for connecting.
 pub const PACING_PERIOD: Duration = Duration::from_secs(15);
+/// How long after a node's return a congested relay still puts its connections off.
+pub const PACING_EXTENDED_FOR: Duration = Duration::from_mins(1);
 /// How much earlier another port must have been bound for its clients to count as served.
 pub const PACING_LEAD: Duration = Duration::from_secs(1);
 /// The least time for which a member port holds a connection. It exceeds gRPC's longest attempt,

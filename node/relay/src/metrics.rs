@@ -1,6 +1,6 @@
-//! The relay's metrics, in the Prometheus text format.
+//! The relay's metrics.
 
-use std::fmt;
+use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 
 /// Why the relay itself ended a client's connection.
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +52,10 @@ impl Metrics {
     pub fn count_resets(&mut self, reason: Reason, connections: usize) {
         self.resets[reason as usize] += connections;
     }
-}
 
-impl fmt::Display for Metrics {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the values in Prometheus' text format.
+    pub fn encode(&self) -> prometheus::Result<String> {
+        let registry = Registry::new();
         for (name, help, value) in [
             (
                 "standby_relay_has_primary",
@@ -98,21 +98,23 @@ impl fmt::Display for Metrics {
                 self.held,
             ),
         ] {
-            describe(f, name, "gauge", help)?;
-            writeln!(f, "{name} {value}")?;
+            let gauge = IntGauge::new(name, help)?;
+            gauge.set(i64::try_from(value).unwrap_or(i64::MAX));
+            registry.register(Box::new(gauge))?;
         }
-        let name = "standby_relay_accepted_connections_total";
-        describe(f, name, "counter", "Client connections that were accepted.")?;
-        writeln!(f, "{name} {}", self.accepted)?;
-        let name = "standby_relay_resets_total";
-        describe(f, name, "counter", "Client connections reset by the relay.")?;
+        let accepted = IntCounter::new(
+            "standby_relay_accepted_connections_total",
+            "Client connections that were accepted.",
+        )?;
+        accepted.inc_by(self.accepted as u64);
+        registry.register(Box::new(accepted))?;
+        let help = "Client connections reset by the relay.";
+        let resets =
+            IntCounterVec::new(Opts::new("standby_relay_resets_total", help), &["reason"])?;
         for (reason, count) in REASONS.iter().zip(self.resets) {
-            writeln!(f, "{name}{{reason=\"{reason}\"}} {count}")?;
+            resets.with_label_values(&[reason]).inc_by(count as u64);
         }
-        Ok(())
+        registry.register(Box::new(resets))?;
+        TextEncoder::new().encode_to_string(&registry.gather())
     }
-}
-
-fn describe(f: &mut fmt::Formatter<'_>, name: &str, kind: &str, help: &str) -> fmt::Result {
-    writeln!(f, "# HELP {name} {help}\n# TYPE {name} {kind}")
 }

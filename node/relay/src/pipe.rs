@@ -18,12 +18,14 @@ use tokio::net::TcpStream;
 use tokio::task::coop::has_budget_remaining;
 use tokio::time::timeout;
 
-use crate::backlog::{Backlog, Backlogs};
+use crate::backlog::Backlog;
 use crate::flows::Flow;
 use crate::limits::{
     COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, NODE_KEEPALIVE_INTERVAL, SOCKET_BUFFER_BYTES,
     UNANSWERED_MAX,
 };
+use crate::state::State;
+use crate::turns::Waiter;
 
 /// With `MSG_TRUNC`, Linux consumes TCP data without copying it again; see tcp(7).
 const DISCARD_FLAGS: i32 = if cfg!(target_os = "linux") { 0x20 } else { 0 };
@@ -87,9 +89,21 @@ pub fn reset(stream: &TcpStream) {
 }
 
 /// Copies in both directions, until both have ended or one has failed.
-pub async fn run(client: &TcpStream, server: &TcpStream, flow: &Flow, backlogs: &Backlogs) -> End {
-    let up = pin!(copy(client, server, &flow.has_sent, backlogs.add()));
-    let down = pin!(copy(server, client, &flow.has_received, backlogs.add()));
+pub async fn run(client: &TcpStream, server: &TcpStream, flow: &Flow, state: &State) -> End {
+    let up = pin!(copy(
+        client,
+        server,
+        &flow.has_sent,
+        state.backlogs.add(),
+        state.request_turns.waiter()
+    ));
+    let down = pin!(copy(
+        server,
+        client,
+        &flow.has_received,
+        state.backlogs.add(),
+        state.response_turns.waiter()
+    ));
     let result = match select(up, down).await.factor_first() {
         (Ok(()), other) => other.await,
         (Err(Broken::Destination), other) => {
@@ -112,9 +126,12 @@ fn copy(
     to: &TcpStream,
     has_data: &AtomicBool,
     mut backlog: Backlog<'_>,
+    mut waiter: Waiter<'_>,
 ) -> impl Future<Output = Result<(), Broken>> {
     poll_fn(move |cx| {
-        BUFFER.with_borrow_mut(|buffer| poll_copy(cx, from, to, has_data, buffer, &mut backlog))
+        BUFFER.with_borrow_mut(|buffer| {
+            poll_copy(cx, from, to, has_data, buffer, &mut backlog, &mut waiter)
+        })
     })
 }
 
@@ -126,6 +143,7 @@ fn poll_copy(
     has_data: &AtomicBool,
     buffer: &mut [u8],
     backlog: &mut Backlog<'_>,
+    waiter: &mut Waiter<'_>,
 ) -> Poll<Result<(), Broken>> {
     loop {
         let writable = to.poll_write_ready(cx);
@@ -136,6 +154,7 @@ fn poll_copy(
         ready!(writable).map_err(|_| Broken::Destination)?;
         backlog.unblock();
         ready!(from.poll_read_ready(cx)).map_err(|_| Broken::Source)?;
+        ready!(waiter.poll_turn(cx));
         has_data.store(true, Ordering::Relaxed);
         let mut source = Poll::Ready(Ok(Source::Drained));
         // `WouldBlock` makes Tokio wait for data that arrives after this call has begun. That saves a

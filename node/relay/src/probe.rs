@@ -134,7 +134,10 @@ impl Probes {
                 Some(node) => (OK, format!("relaying to {}\n", node.address)),
                 None => (OK, "no primary; holding connections\n".to_owned()),
             },
-            "/metrics" => (OK, state.metrics().to_string()),
+            "/metrics" => match state.metrics().encode() {
+                Ok(text) => (OK, text),
+                Err(error) => (UNAVAILABLE, format!("{error}\n")),
+            },
             _ => (
                 "404 Not Found",
                 "the paths are /livez, /readyz and /metrics\n".to_owned(),

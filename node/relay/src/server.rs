@@ -60,6 +60,9 @@ pub async fn serve<K: Kernel>(
     let terminating = CancellationToken::new();
     let mut tasks = JoinSet::new();
     tasks.spawn(watcher::run(Arc::clone(&state), is_behind_service(options)));
+    let (requests, responses) = (Arc::clone(&state), Arc::clone(&state));
+    tasks.spawn(async move { requests.request_turns.renew().await });
+    tasks.spawn(async move { responses.response_turns.renew().await });
     tasks.spawn(watch_cpu(Arc::clone(&state), kernel));
     tasks.spawn(watch_flows::<K>(Arc::clone(&state)));
     for (index, seed) in options.nodes.iter().enumerate() {

@@ -41,6 +41,8 @@ pub struct Inputs {
 pub struct Starvation {
     stage: Stage,
     calm_since: Option<Instant>,
+    /// When a move would last have cost too many handshakes.
+    crowded_at: Option<Instant>,
     /// How long the calm must last.
     recovery: Duration,
     /// When the relay was last bypassed.
@@ -55,6 +57,9 @@ impl Starvation {
 
     /// Advances to `now`, and returns whether the nodes should ask the relay's clients to reconnect.
     pub fn record(&mut self, inputs: Inputs, now: Instant) -> bool {
+        if inputs.is_crowded || inputs.connections > BYPASS_CONNECTIONS_MAX {
+            self.crowded_at = Some(now);
+        }
         self.stage = self.next_stage(inputs, now);
         if self.stage != Stage::Bypassed {
             self.next_move = None;
@@ -91,8 +96,8 @@ impl Starvation {
         } else if now - *self.calm_since.get_or_insert(now) >= self.recovery {
             return Stage::Healthy;
         }
-        let may_move =
-            is_starved && !inputs.is_crowded && inputs.connections <= BYPASS_CONNECTIONS_MAX;
+        // The shortage must outlast the crowd, whose connections may only be between two attempts.
+        let may_move = is_starved && self.crowded_at.is_none_or(|at| now - at >= STARVED_AFTER);
         match self.stage {
             Stage::Healthy | Stage::Starved if !may_move => Stage::Starved,
             Stage::WantsBypass | Stage::Bypassed if inputs.has_fallback => Stage::Bypassed,

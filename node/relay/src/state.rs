@@ -16,9 +16,10 @@ use crate::backlog::Backlogs;
 use crate::cluster::{Access, Cluster, Event, Lag, Reset};
 use crate::flows::Flows;
 use crate::kernel::CpuReading;
-use crate::limits::{CONNECTING_MAX, WARNING_INTERVAL};
+use crate::limits::{CONNECTING_MAX, REQUEST_TURNS, RESPONSE_TURNS, WARNING_INTERVAL};
 use crate::metrics::{Metrics, Reason};
 use crate::starvation::{self, Stage, Starvation};
+use crate::turns::Turns;
 
 /// Connects a node's watcher with the client connections to that node.
 #[derive(Debug)]
@@ -178,6 +179,8 @@ struct Inner {
 pub struct State {
     pub backlogs: Backlogs,
     pub flows: Flows,
+    pub request_turns: Turns,
+    pub response_turns: Turns,
     /// Canceled when the relay begins to stop, if it has the time to move its clients gradually.
     pub gradual_stop: CancellationToken,
     has_member_ports: bool,
@@ -199,6 +202,8 @@ impl State {
             has_member_ports,
             gradual_stop: CancellationToken::new(),
             flows: Flows::default(),
+            request_turns: Turns::new(REQUEST_TURNS),
+            response_turns: Turns::new(RESPONSE_TURNS),
             backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),
