@@ -14,6 +14,8 @@ spec:
   interface: Etcd
   instances: 3
   # Clients connect to NAME-relay. Unless it is set, a new cluster gets `fallback: Direct`.
+  # Give the relays a CPU request. It is no default, because existing relays might then not fit:
+  #   podTemplate: {spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}}
   relay: {}
   # Refuses to delete the cluster or its namespace. `helm uninstall` then leaves all objects in place.
   deletionProtection: true

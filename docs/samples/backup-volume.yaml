@@ -6,8 +6,15 @@ metadata:
   name: db
 spec:
   deletionProtection: true
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 1Gi}
+  relay:
+    fallback: Direct
+    podTemplate:
+      spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}
   storage:
-    size: 1Gi
+    size: 20Gi
   backup:
     onCreate: RestoreIfPresent
     store:

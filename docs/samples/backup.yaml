@@ -9,8 +9,15 @@ spec:
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 1Gi}
+  relay:
+    fallback: Direct
+    podTemplate:
+      spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}
   storage:
-    size: 1Gi
+    size: 20Gi
   backup:
     store:
       url: s3://backups/standby

@@ -8,8 +8,15 @@ spec:
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 1Gi}
+  relay:
+    fallback: Direct
+    podTemplate:
+      spec: {containers: [{name: relay, resources: {requests: {cpu: 250m, memory: 8Mi}}}]}
   storage:
-    size: 1Gi
+    size: 20Gi
   placement:
     nodeSelector:
       topology.kubernetes.io/region: frankfurt
@@ -29,7 +36,7 @@ spec:
           topology.kubernetes.io/region: singapore
       # Storage and resources default to the cluster's.
       storage:
-        size: 2Gi
+        size: 40Gi
       resources:
         requests: {cpu: 250m}
         limits:

@@ -41,9 +41,16 @@ impl Store {
     }
 
     /// The manual's sample, pointed at this server. Tests delete the cluster, and give the manifest to
-    /// older releases, so it lacks the fields that prevent that.
+    /// older releases, so it lacks the fields that prevent that. It has no CPU requests either, because
+    /// several restored clusters must fit on the hosts.
     pub fn sample(&self) -> String {
-        SAMPLE
+        let (head, rest) = SAMPLE
+            .split_once("  resources:\n")
+            .expect("the sample sets resources");
+        let (_, backup) = rest
+            .split_once("  backup:\n")
+            .expect("the backup's settings follow");
+        format!("{head}  storage:\n    size: 1Gi\n  backup:\n{backup}")
             .replace("  deletionProtection: true\n", "")
             .replace("    onCreate: RestoreIfPresent\n", "")
             .replace("https://s3.example.org", &self.server.endpoint())
