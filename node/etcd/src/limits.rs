@@ -560,7 +560,7 @@ pub const TENANT_SMALL_UPDATE_BYTES: u64 = 2 << 10;
 pub const TENANT_SMALL_WRITE_BYTES: u32 = 4 << 10;
 /// The size of the large writes that a tenant may have in flight, and again of its small ones, which
 /// each count as [`TENANT_SMALL_WRITE_BYTES`]. Every other tenant's write waits behind these in the log.
-pub const TENANT_WRITES_BYTES: u32 = 2 << 20;
+pub const TENANT_WRITES_BYTES: u32 = 1 << 20;
 /// The size of the writes that may wait for their tenants' earlier ones, over all tenants.
 pub const TENANT_BACKLOG_BYTES: u64 = 512 << 20;
 /// How long a write waits for its tenant's earlier ones.

@@ -1,13 +1,14 @@
 //! Key ranges of watchers, and an index that finds the watchers of a key.
 //!
-//! Single keys are in a hash map and ranges in an interval tree. The tree holds *distinct* ranges,
+//! Single keys are in a B-tree and ranges in an interval tree. The tree holds *distinct* ranges,
 //! so a thousand watchers of one prefix share one node.
+//!
+//! There are no hash tables here. Every write needs the index, and would wait while one with
+//! hundreds of thousands of watchers doubles.
 
-use std::collections::HashMap;
-use std::hash::Hash;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use indexmap::IndexSet;
 use rb_interval_map::{Interval, IntervalMap};
 
 /// The keys that a watcher watches.
@@ -79,14 +80,14 @@ enum Edge {
 /// Watchers indexed by key range. `W` identifies a watcher.
 #[derive(Debug)]
 pub struct RangeIndex<W> {
-    keys: HashMap<Bytes, IndexSet<W>>,
-    spans: IntervalMap<Edge, IndexSet<W>>,
+    keys: BTreeMap<Bytes, BTreeSet<W>>,
+    spans: IntervalMap<Edge, BTreeSet<W>>,
 }
 
 impl<W> Default for RangeIndex<W> {
     fn default() -> Self {
         Self {
-            keys: HashMap::new(),
+            keys: BTreeMap::new(),
             spans: IntervalMap::new(),
         }
     }
@@ -97,7 +98,7 @@ fn interval(from: &Bytes, to: Option<&Bytes>) -> Interval<Edge> {
     Interval::new(Edge::Key(from.clone(), false), end)
 }
 
-impl<W: Copy + Eq + Hash> RangeIndex<W> {
+impl<W: Copy + Ord> RangeIndex<W> {
     /// Adds `watcher`, which is not in the index yet.
     pub fn insert(&mut self, range: &KeyRange, watcher: W) {
         let span = match range {
@@ -110,7 +111,7 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
         };
         self.spans
             .entry(span)
-            .or_insert(IndexSet::new())
+            .or_insert(BTreeSet::new())
             .insert(watcher);
     }
 
@@ -119,7 +120,7 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
         let span = match range {
             KeyRange::Key(key) => {
                 if let Some(watchers) = self.keys.get_mut(key) {
-                    watchers.swap_remove(&watcher);
+                    watchers.remove(&watcher);
                     if watchers.is_empty() {
                         self.keys.remove(key);
                     }
@@ -130,7 +131,7 @@ impl<W: Copy + Eq + Hash> RangeIndex<W> {
             KeyRange::From(from) => interval(from, None),
         };
         if let Some(watchers) = self.spans.get_mut(&span) {
-            watchers.swap_remove(&watcher);
+            watchers.remove(&watcher);
             if watchers.is_empty() {
                 self.spans.remove(&span);
             }
