@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use crate::kernel::CpuReading;
 use crate::limits::{
-    BYPASS_CONNECTIONS_MAX, BYPASS_MOVE_AFTER, BYPASS_MOVE_INTERVAL, RECOVERY,
+    BYPASS_AFTER_CROWD, BYPASS_CONNECTIONS_MAX, BYPASS_MOVE_AFTER, BYPASS_MOVE_INTERVAL, RECOVERY,
     RECOVERY_IDLE_MILLICORES, STARVED_AFTER,
 };
 
@@ -97,7 +97,10 @@ impl Starvation {
             return Stage::Healthy;
         }
         // The shortage must outlast the crowd, whose connections may only be between two attempts.
-        let may_move = is_starved && self.crowded_at.is_none_or(|at| now - at >= STARVED_AFTER);
+        let may_move = is_starved
+            && self
+                .crowded_at
+                .is_none_or(|at| now - at >= BYPASS_AFTER_CROWD);
         match self.stage {
             Stage::Healthy | Stage::Starved if !may_move => Stage::Starved,
             Stage::WantsBypass | Stage::Bypassed if inputs.has_fallback => Stage::Bypassed,

@@ -75,7 +75,7 @@ fn it_adds_no_handshakes_to_those_of_a_crowd() {
     let mut run = relay();
     assert_eq!(run(60, crowded), (Stage::Starved, 0));
     assert_eq!(run(60, many), (Stage::Starved, 0));
-    assert_eq!(run(4, STARVED), (Stage::Starved, 0));
+    assert_eq!(run(19, STARVED), (Stage::Starved, 0));
     run(2, STARVED);
     assert_eq!(run(60, crowded), (Stage::Bypassed, 0));
 }
