@@ -6,7 +6,8 @@ use super::StoreOptions;
 /// Words by which the library's error shows that it is about credentials, and not about the bucket.
 pub(super) const TOKEN_REQUESTS: [&str; 4] = [
     "token request",
-    "AssumeRoleWithWebIdentity",
+    // The URL of a request to STS contains the pod's token, so the library hides it.
+    "S3 error: Error performing POST REDACTED",
     "/v1/credentials",
     "/iam/security-credentials",
 ];

@@ -3,12 +3,15 @@
 //! A client without the right settings would ask the real metadata address. So the test runs itself
 //! again in a network namespace that has only loopback.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use axum::extract::Request;
 use axum::http::StatusCode;
-use tokio::net::TcpListener;
+use rustls_pki_types::PrivatePkcs8KeyDer;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
+use tokio_rustls::TlsAcceptor;
 
 use crate::support::binary;
 
@@ -18,23 +21,53 @@ const TEST: &str =
 /// It has the fields of all three clouds.
 const TOKEN: &str = r#"{"access_token": "issued", "expires_in": 3600, "AccessKeyId": "issued",
     "SecretAccessKey": "secret", "Token": "session", "Expiration": "2099-01-01T00:00:00Z"}"#;
+const STS_TOKEN: &str = "<Response><AssumeRoleWithWebIdentityResult><Credentials>\
+    <AccessKeyId>issued</AccessKeyId><SecretAccessKey>secret</SecretAccessKey>\
+    <SessionToken>session</SessionToken><Expiration>2099-01-01T00:00:00Z</Expiration>\
+    </Credentials></AssumeRoleWithWebIdentityResult></Response>";
+/// The pod's own token.
+const PROJECTED: &str = "token-of-the-pod";
+
+/// Puts TLS in front of `mock`, because STS is never asked without it. Returns the URL.
+async fn serve_with_tls(mock: String, ca_dir: &Path) -> anyhow::Result<String> {
+    let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
+    std::fs::write(ca_dir.join("ca.crt"), issued.cert.pem())?;
+    let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
+    let config =
+        rustls::ServerConfig::builder_with_provider(Arc::new(standby_interface::tls::provider()))
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(vec![issued.cert.der().clone()], key.into())?;
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("https://{}", listener.local_addr()?);
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let (handshake, mock) = (acceptor.accept(client), TcpStream::connect(mock.clone()));
+            tokio::spawn(async {
+                tokio::io::copy_bidirectional(&mut handshake.await?, &mut mock.await?).await
+            });
+        }
+    });
+    Ok(url)
+}
 
 /// Lists the backups at `url`. Returns the output, and the credentials that the store received.
-async fn list(url: &str, token_status: StatusCode) -> (String, String) {
+async fn list(url: &str, has_iam_role: bool, token_status: StatusCode) -> (String, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address").to_string();
     let received = Arc::new(Mutex::new(String::new()));
     let seen = Arc::clone(&received);
     let mock = axum::Router::new().fallback(move |request: Request| async move {
         if !request.uri().path().starts_with("/bucket") {
-            return (token_status, TOKEN);
+            return (token_status, if has_iam_role { STS_TOKEN } else { TOKEN });
         }
         *seen.lock().expect("a lock") = format!("{:?}", request.headers().get("authorization"));
         (StatusCode::FORBIDDEN, "")
     });
     tokio::spawn(axum::serve(listener, mock).into_future());
     let projected = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&projected, "projected").expect("written");
+    std::fs::write(&projected, PROJECTED).expect("written");
     let endpoint = format!("http://{address}");
     let mut command = Command::new(binary());
     command
@@ -66,6 +99,18 @@ async fn list(url: &str, token_status: StatusCode) -> (String, String) {
             ]
             .map(|name| (name, "example")),
         );
+    let ca_dir = tempfile::tempdir().expect("a directory");
+    if has_iam_role {
+        let sts = serve_with_tls(address, ca_dir.path())
+            .await
+            .expect("a server");
+        command
+            .arg("--ca-dir")
+            .arg(ca_dir.path())
+            .env("AWS_ENDPOINT_URL_STS", sts)
+            .env("AWS_ROLE_ARN", "example")
+            .env("AWS_WEB_IDENTITY_TOKEN_FILE", projected.path());
+    }
     let output = command.output().await.expect("it starts");
     let credentials = received.lock().expect("a lock").clone();
     (format!("{output:?}"), credentials)
@@ -92,12 +137,17 @@ async fn each_platforms_token_reaches_the_store_or_its_refusal_is_named() {
         );
         return;
     }
-    for url in ["s3://bucket", "gs://bucket", "az://bucket"] {
-        let (output, credentials) = list(url, StatusCode::OK).await;
+    for (url, has_iam_role) in [
+        ("s3://bucket", true),
+        ("s3://bucket", false),
+        ("gs://bucket", false),
+        ("az://bucket", false),
+    ] {
+        let (output, credentials) = list(url, has_iam_role, StatusCode::OK).await;
         assert!(credentials.contains("issued"), "{url}: {output}");
-        let (output, _) = list(url, StatusCode::NOT_FOUND).await;
+        let (output, _) = list(url, has_iam_role, StatusCode::NOT_FOUND).await;
         assert!(
-            output.contains("the platform gave no credentials"),
+            output.contains("the platform gave no credentials") && !output.contains(PROJECTED),
             "{url}: {output}"
         );
     }
