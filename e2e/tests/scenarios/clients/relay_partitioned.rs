@@ -10,9 +10,10 @@ use standby_e2e::faults::{self, host_of};
 use standby_e2e::interface::Interface;
 
 use crate::runner::TestEnv;
-use crate::support::relays::Relayed;
+use crate::support::relays::{Relayed, metric};
 
 const PAUSE_MAX: Duration = Duration::from_secs(3);
+const ACCEPTED: &str = "standby_relay_accepted_connections_total";
 const UNREACHABLE: &str = "standby_relay_primary_unreachable";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
@@ -49,6 +50,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     )?;
 
     let failures = client.failures().len();
+    let accepted = metric(db, &relayed.relay().await?, ACCEPTED).await?;
     drop(partition);
     relayed
         .wait_for_metric(UNREACHABLE, |value| value == 0)
@@ -57,8 +59,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         let (series, wanted) = if env.member_ports {
             ("standby_relay_held_connections", 0)
         } else {
-            // The client opens a connection to the primary, and leaves its watch on the old one.
-            ("standby_relay_connections", 2)
+            // The client opens a connection to the primary, and takes its watch along.
+            relayed
+                .wait_for_metric(ACCEPTED, |count| count > accepted)
+                .await?;
+            ("standby_relay_connections", 1)
         };
         relayed
             .wait_for_metric(series, |count| count == wanted)

@@ -3,6 +3,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::ListParams;
+use serde_json::json;
 use standby_api::names;
 use standby_e2e::cluster::host::Host;
 use standby_e2e::command::poll_until;
@@ -28,7 +29,17 @@ pub struct Relayed<'a> {
 
 impl<'a> Relayed<'a> {
     pub async fn start(env: &'a TestEnv) -> Result<Self> {
-        let db = env.relayed_database().await?;
+        // With the default request, a relay would step aside whenever the machine is busy.
+        let container = json!({"name": RELAY_CONTAINER, "resources": {"requests": {"cpu": "250m", "memory": "8Mi"}}});
+        Self::on(
+            env.database_with_relay_template(json!({"spec": {"containers": [container]}}))
+                .await?,
+        )
+        .await
+    }
+
+    /// Starts the client on an existing cluster.
+    pub async fn on(db: Database<'a>) -> Result<Self> {
         let host = host_of(db.cluster, &db.replica().await?)?;
         let client = RelayClient::on_host(&db, host).await?;
         let relayed = Self { db, host, client };
@@ -50,7 +61,9 @@ impl<'a> Relayed<'a> {
 
     /// Waits until a metric of the client's relay has a value that `wanted` accepts.
     pub async fn wait_for_metric(&self, series: &str, wanted: impl Fn(u64) -> bool) -> Result<()> {
-        wait_for_relay_metric(&self.db, &self.relay().await?, series, wanted).await
+        // The pod may be replaced meanwhile.
+        let read = async || metric(&self.db, &self.relay().await?, series).await;
+        wait_for_value(series, read, wanted).await
     }
 }
 
@@ -61,15 +74,22 @@ pub async fn wait_for_relay_metric(
     series: &str,
     wanted: impl Fn(u64) -> bool,
 ) -> Result<()> {
+    wait_for_value(series, async || metric(db, relay, series).await, wanted).await
+}
+
+async fn wait_for_value(
+    series: &str,
+    read: impl AsyncFn() -> Result<u64>,
+    wanted: impl Fn(u64) -> bool,
+) -> Result<()> {
     poll_until(series, CLUSTER_READY_TIMEOUT, async || {
-        let value = metric(db, relay, series).await;
-        let value = value.map_err(|error| error.to_string())?;
+        let value = read().await.map_err(|error| error.to_string())?;
         wanted(value).then_some(()).ok_or(value.to_string())
     })
     .await
 }
 
-async fn metric(db: &Database<'_>, relay: &Pod, series: &str) -> Result<u64> {
+pub async fn metric(db: &Database<'_>, relay: &Pod, series: &str) -> Result<u64> {
     let pod = relay.name_any();
     let namespace = &db.namespace;
     let path = format!("/api/v1/namespaces/{namespace}/pods/{pod}:2382/proxy/metrics");

@@ -30,7 +30,7 @@ async fn other_tasks_overtake_a_long_queue_and_every_waiter_gets_its_turn() {
     });
     assert!(other_task.await.unwrap() <= 3 * PER_PASS);
     timeout(CONGESTED_AFTER, waiters.join_all()).await.unwrap();
-    assert_eq!(*served.lock(), Vec::from_iter(0..1_000));
+    assert_eq!(*served.lock(), (0..1_000).collect::<Vec<_>>());
 }
 
 #[tokio::test(start_paused = true)]
