@@ -45,3 +45,5 @@ pub const ABORT_AFTER: Duration = Duration::from_secs(2);
 pub const EVICTION_INTERVAL: Duration = Duration::from_millis(25);
 /// A connection whose last turn was shorter than this may use one extra turn.
 pub const LIGHT_TURN_US: u64 = 5_000;
+/// What a group is charged for the first turn of a connection. It is about the time of one window of a scan.
+pub const FIRST_TURN_US: u64 = 1_000;

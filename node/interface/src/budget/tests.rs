@@ -189,3 +189,28 @@ async fn many_connections_of_a_group_get_about_as_much_as_one_outside_it() {
         began.elapsed()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_connections_of_a_group_do_not_all_go_first() {
+    let budget = budget();
+    let read = async |client: Client| {
+        let _turn = client.turn_of_read(1, true).await;
+        sleep(Duration::from_millis(1)).await;
+    };
+    let quiet = budget.client();
+    read(quiet.clone()).await;
+    let group = Group::default();
+    for _ in 0..600 {
+        let client = budget.client();
+        client.join(&group);
+        tokio::spawn(read(client));
+    }
+    sleep(Duration::from_millis(1)).await;
+    let waiting = budget.waiting();
+    let _turn = quiet.turn_of_read(1, true).await;
+    assert!(
+        budget.waiting() > waiting / 2,
+        "{} of {waiting}",
+        budget.waiting()
+    );
+}

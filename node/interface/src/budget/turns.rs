@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::{Budget, Priority, Reservation};
-use crate::limits::{EVICTION_INTERVAL, LIGHT_TURN_US};
+use crate::limits::{EVICTION_INTERVAL, FIRST_TURN_US, LIGHT_TURN_US};
 
 /// A request's place in the queue. Places sort by their fields, in order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,7 +62,12 @@ impl Queue {
         let usage = &waiter.client.usage;
         let latest_due = usage.group.get().map_or(&usage.due, |group| &*group.due);
         let start = self.now.max(latest_due.load(SeqCst));
-        let due = start + usage.last_turn_us.load(SeqCst) + 1;
+        let cost = match usage.last_turn_us.load(SeqCst) {
+            // Otherwise all new connections of a group would go before everyone else.
+            0 if usage.group.get().is_some() => FIRST_TURN_US,
+            last_turn_us => last_turn_us,
+        };
+        let due = start + cost + 1;
         latest_due.store(due, SeqCst);
         self.arrivals += 1;
         let place = Place {
