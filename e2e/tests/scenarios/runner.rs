@@ -17,11 +17,10 @@ use clap::Parser;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use libtest_mimic::{Arguments, Completion, Failed, Trial};
-use serde_json::{Value, json};
 use standby_e2e::cargo::Profile;
 use standby_e2e::cluster::layout::Layout;
 use standby_e2e::cluster::{Cluster, network};
-use standby_e2e::database::{Database, manifest};
+use standby_e2e::database::{Database, MEMBER_RELAY, RELAY, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
 use standby_e2e::fixture::Fixture;
@@ -76,21 +75,12 @@ impl TestEnv {
 
     /// Creates a three-node cluster with a relay on every host, and waits until those are ready.
     pub async fn relayed_database(&self) -> Result<Database<'_>> {
-        self.database_with_relay_template(json!(null)).await
-    }
-
-    /// Like [`Self::relayed_database`], with `spec.relay.podTemplate`.
-    pub async fn database_with_relay_template(&self, template: Value) -> Result<Database<'_>> {
-        let mut relay = json!({"fallback": "Direct"});
-        if self.member_ports {
-            relay["memberPorts"] = true.into();
-        }
-        if !template.is_null() {
-            relay["podTemplate"] = template;
-        }
-        let db = self
-            .database_with(&format!("{}  relay: {relay}\n", manifest("db")))
-            .await?;
+        let relay = if self.member_ports {
+            MEMBER_RELAY
+        } else {
+            RELAY
+        };
+        let db = self.database_with(&(manifest("db") + relay)).await?;
         db.wait_for_relays().await?;
         Ok(db)
     }

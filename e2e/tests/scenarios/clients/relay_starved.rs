@@ -14,7 +14,7 @@ use crate::support::relays::{Relayed, restarts, wait_for_message, wait_for_relay
 pub const TIMEOUT: Duration = Duration::from_mins(6);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let relayed = Relayed::on(env.relayed_database().await?).await?;
+    let relayed = Relayed::start(env).await?;
     let Relayed { db, host, client } = &relayed;
     let relay = relayed.relay().await?;
     let name = host.node();

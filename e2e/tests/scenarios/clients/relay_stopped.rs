@@ -25,6 +25,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         format!("a busy relay had {restarted} restarts")
     })?;
 
+    // The starved relay has stepped aside, and stopping it would not affect its client yet.
+    relayed.db.wait_for_relays().await?;
+    relayed.wait_until_relayed().await?;
     let stop = async || faults::stop_container(&env.cluster, &relay, RELAY_CONTAINER);
     let _stopped = (relayed.client)
         .expect_pause_below(PAUSE_MAX, "relay stopped", stop)

@@ -3,7 +3,6 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::ListParams;
-use serde_json::json;
 use standby_api::names;
 use standby_e2e::cluster::host::Host;
 use standby_e2e::command::poll_until;
@@ -29,17 +28,7 @@ pub struct Relayed<'a> {
 
 impl<'a> Relayed<'a> {
     pub async fn start(env: &'a TestEnv) -> Result<Self> {
-        // With the default request, a relay would step aside whenever the machine is busy.
-        let container = json!({"name": RELAY_CONTAINER, "resources": {"requests": {"cpu": "250m", "memory": "8Mi"}}});
-        Self::on(
-            env.database_with_relay_template(json!({"spec": {"containers": [container]}}))
-                .await?,
-        )
-        .await
-    }
-
-    /// Starts the client on an existing cluster.
-    pub async fn on(db: Database<'a>) -> Result<Self> {
+        let db = env.relayed_database().await?;
         let host = host_of(db.cluster, &db.replica().await?)?;
         let client = RelayClient::on_host(&db, host).await?;
         let relayed = Self { db, host, client };
