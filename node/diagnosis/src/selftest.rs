@@ -46,6 +46,9 @@ pub struct Target {
     pub host: String,
     /// Its port.
     pub port: u16,
+    /// The relay's member ports. If there are any, the load uses them instead.
+    #[serde(default)]
+    pub member_ports: Vec<u16>,
     /// Whether the protocol is ZEO, rather than etcd's.
     pub is_zeo: bool,
     /// The directory with the client's certificates. `None` for plaintext.

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use futures::future::select_ok;
 use standby_diagnosis::selftest::{Measurement, ReadBack, Target};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -106,11 +107,31 @@ async fn keep_writing(target: Target, history: watch::Sender<History>) -> Infall
     }
 }
 
+/// Uses the member port that works first, because the port of a failed node holds its connections.
+async fn connect(target: &Target) -> Result<Client> {
+    if target.member_ports.is_empty() {
+        return Client::connect(target).await;
+    }
+    let attempt = |&port| {
+        let member = Target {
+            port,
+            ..target.clone()
+        };
+        Box::pin(async move {
+            let mut client = Client::connect(&member).await?;
+            client.write().await?;
+            anyhow::Ok(client)
+        })
+    };
+    let attempts = select_ok(target.member_ports.iter().map(attempt));
+    attempts.await.map(|(client, _)| client)
+}
+
 async fn write_on_one_connection(
     target: &Target,
     history: &watch::Sender<History>,
 ) -> Result<Infallible> {
-    let mut client = in_time(Client::connect(target)).await?;
+    let mut client = in_time(connect(target)).await?;
     loop {
         let sent = Instant::now();
         let write = client.write();

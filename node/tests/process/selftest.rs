@@ -42,6 +42,7 @@ async fn a_deleted_and_a_changed_write_count_as_lost() {
         is_zeo: false,
         credentials: None,
         is_relayed: true,
+        member_ports: Vec::new(),
     };
     ask(Request::StartLoad(target)).await;
     ask(Request::Measure(3)).await;

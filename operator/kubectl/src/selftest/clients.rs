@@ -133,6 +133,7 @@ pub(super) fn target(scratch: &Scratch<'_>) -> Target {
             None => format!("{}-rw", scratch.name),
         },
         port: spec.interface.profile().read_write_port,
+        member_ports: Vec::new(),
         is_zeo: spec.interface == Interface::Zeo,
         credentials: (spec.tls.client != v1alpha1::Client::Disabled).then(|| CREDENTIALS.into()),
         is_relayed: false,

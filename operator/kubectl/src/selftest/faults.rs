@@ -92,20 +92,14 @@ pub(super) async fn disks(scratch: &Scratch<'_>) -> Step {
 pub(super) async fn start_load(scratch: &Scratch<'_>, writers: &mut [&mut Client]) -> Step {
     let is_relayed = writers.iter().all(|client| client.is_relayed);
     let relay = scratch.cluster.spec.relay.as_ref();
-    let has_member_ports = relay.is_some_and(|relay| relay.member_ports == Some(true));
-    for (client, member_port) in writers.iter_mut().zip(MEMBER_PORTS.into_iter().cycle()) {
-        let mut target = Target {
-            is_relayed,
-            ..target(scratch)
-        };
-        if has_member_ports {
-            target.port = member_port;
-        }
-        client
-            .agent
-            .ask::<()>(&Request::StartLoad(target), "")
-            .await?;
+    let mut target = Target {
+        is_relayed,
+        ..target(scratch)
+    };
+    if relay.is_some_and(|relay| relay.member_ports == Some(true)) {
+        target.member_ports = MEMBER_PORTS.into();
     }
+    ask_all::<()>(writers, Request::StartLoad(target), "").await?;
     let median = measure(writers, &allow_egress(names::LABEL_CLUSTER))
         .await?
         .median;
