@@ -166,6 +166,9 @@ pub const QUEUE_RECHECK_MS: u64 = 10_000;
 /// Capacity of a watch stream's queue. Beyond it the stream's watchers become unsynced and read
 /// history.
 pub const WATCH_QUEUE_BYTES: usize = 4 << 20;
+/// The memory of a revision that an empty queue accepts even if the budget is full. It is enough for
+/// locks and elections.
+pub const WATCH_UNRESERVED_BYTES: u64 = 4 << 10;
 /// A stream handles no request while this many responses without events are queued.
 pub const WATCH_REPLIES_MAX: usize = 8;
 /// A stream with fewer queued responses sends all its watchers' events in revision order. Beyond this

@@ -3,7 +3,8 @@
 //! A read reserves memory before it holds data, and the reservation ends once the response has been
 //! written. A small read does not wait. A large one waits for a [`Turn`], and there are fewer turns
 //! than CPUs. Large reads may fill only three quarters of the budget, so that the last quarter keeps
-//! small reads and live events flowing.
+//! small reads and live events flowing. They keep their quarter if the budget shrinks below what the
+//! large reads already hold.
 //!
 //! A client that does not read its response would keep the memory from all others. So while a turn
 //! waits for memory, the [`Holder`]s whose clients are behind are evicted.
@@ -34,6 +35,8 @@ struct Shared {
     capacity: Box<dyn Fn() -> u64 + Send + Sync>,
     /// The sum of what the reservations are charged. This is what the capacity limits.
     charged: AtomicU64,
+    /// The part of `charged` that was granted with [`Priority::High`].
+    charged_high: AtomicU64,
     /// The sum of the reservations' real sizes, which is larger while one is oversized.
     reserved: AtomicU64,
     /// Whether the next turn waits for memory.
@@ -46,7 +49,8 @@ struct Shared {
 /// How much of the budget a reservation may fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// The whole budget. Small responses and live events have this priority.
+    /// All that is free, and always a quarter of the budget. Small responses and live events have this
+    /// priority.
     High,
     /// Three quarters of the budget, and no growth at all while a turn waits for memory.
     Low,
@@ -64,6 +68,7 @@ impl Budget {
         let shared = Arc::new(Shared {
             capacity: Box::new(capacity),
             charged: AtomicU64::new(0),
+            charged_high: AtomicU64::new(0),
             reserved: AtomicU64::new(0),
             is_blocked: AtomicBool::new(false),
             turns: Mutex::new(turns::Queue::new(turns)),
@@ -85,8 +90,8 @@ impl Budget {
         self.shared.reserved.load(SeqCst)
     }
 
-    /// Whether the reservations exceed the budget by more than half. Only [`Reservation::resize`] can
-    /// cause that.
+    /// Whether the reservations exceed the budget by more than half, because it has shrunk or through
+    /// [`Reservation::resize`].
     #[must_use]
     pub fn is_overdrawn(&self) -> bool {
         self.shared.charged.load(SeqCst) > self.capacity() / 2 * 3
@@ -99,6 +104,7 @@ impl Budget {
             budget: self.clone(),
             bytes: 0,
             charged: 0,
+            charged_high: 0,
         }
     }
 
@@ -108,9 +114,14 @@ impl Budget {
     }
 
     fn ceiling(&self, priority: Priority) -> u64 {
+        let capacity = self.capacity();
         match priority {
-            Priority::High => self.capacity(),
-            Priority::Low => self.capacity() / 4 * 3,
+            Priority::High => {
+                let charged = self.shared.charged.load(SeqCst);
+                let others = charged.saturating_sub(self.shared.charged_high.load(SeqCst));
+                capacity.max(others + capacity / 4)
+            }
+            Priority::Low => capacity / 4 * 3,
         }
     }
 }
@@ -127,6 +138,7 @@ pub struct Reservation {
     budget: Budget,
     bytes: u64,
     charged: u64,
+    charged_high: u64,
 }
 
 impl Reservation {
@@ -150,7 +162,16 @@ impl Reservation {
                 budget.shared.is_blocked.load(SeqCst) && budget.charge(bytes) > self.charged
             }
         };
-        !must_wait && self.grow_below(bytes, self.budget.ceiling(priority))
+        let charged_before = self.charged;
+        if must_wait || !self.grow_below(bytes, self.budget.ceiling(priority)) {
+            return false;
+        }
+        if priority == Priority::High {
+            let more = self.charged - charged_before;
+            self.budget.shared.charged_high.fetch_add(more, SeqCst);
+            self.charged_high += more;
+        }
+        true
     }
 
     /// Grows to `bytes` unless the total charge would exceed `ceiling`, and returns whether it did.
@@ -176,8 +197,11 @@ impl Reservation {
             let charged = self.charged.min(bytes);
             shared.reserved.fetch_sub(self.bytes - bytes, SeqCst);
             shared.charged.fetch_sub(self.charged - charged, SeqCst);
+            let freed_high = self.charged_high.saturating_sub(charged);
+            shared.charged_high.fetch_sub(freed_high, SeqCst);
             self.bytes = bytes;
             self.charged = charged;
+            self.charged_high -= freed_high;
             if shared.is_blocked.load(SeqCst) {
                 self.budget.grant_turns();
             }

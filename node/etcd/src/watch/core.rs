@@ -4,7 +4,8 @@
 //! is then in the index and receives events as they are applied. Otherwise it is *unsynced*, and
 //! reads history together with the stream's other unsynced watchers whenever the queue has space. A
 //! watcher becomes unsynced when its stream's queue or the node's memory budget is full, and when
-//! its queued events are dropped to free memory.
+//! its queued events are dropped to free memory. Reading history can then wait long for other clients'
+//! reads, so a stream with an empty queue gets a small revision even if the budget is full.
 //!
 //! Only applied events arrive here. They are committed (V6), so watchers never see anything that
 //! could be undone.
@@ -23,7 +24,7 @@ use super::queue::{Item, ItemKind, NO_WATCH, Queue, delivery_bytes};
 use super::range::{KeyRange, RangeIndex};
 use super::stream::{Stream, StreamId, reason};
 use super::watcher::{EventOptions, Serial, Watcher, WatcherState};
-use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCHERS_MAX};
+use crate::limits::{WATCH_QUEUE_LOW_BYTES, WATCH_UNRESERVED_BYTES, WATCHERS_MAX};
 use crate::memory::Charge;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
@@ -337,7 +338,8 @@ impl WatchCore {
             if events.is_empty() {
                 continue;
             }
-            if fits && stream.queue.admits(&events) {
+            let is_exempt = bytes <= WATCH_UNRESERVED_BYTES && stream.queue.bytes() == 0;
+            if is_exempt || (fits && stream.queue.admits(&events)) {
                 watcher.suppress_progress();
                 stream
                     .queue

@@ -80,6 +80,23 @@ async fn large_reads_leave_a_quarter_to_small_ones() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn small_reads_keep_their_quarter_when_the_budget_shrinks() {
+    let capacity = Arc::new(AtomicU64::new(CAPACITY));
+    let current = Arc::clone(&capacity);
+    let budget = Budget::with_turns(1, move || current.load(SeqCst));
+    let _held = [reserve(&budget, 400).await, reserve(&budget, 350).await];
+    capacity.store(600, SeqCst);
+    for _ in 0..2 {
+        let (mut first, mut second) = (budget.reservation(), budget.reservation());
+        assert!(first.try_grow_to(150, Priority::High));
+        assert!(!second.try_grow_to(1, Priority::High));
+        first.resize(100);
+        assert!(second.try_grow_to(50, Priority::High));
+        assert!(!second.try_grow_to(51, Priority::High));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_oversized_read_runs_at_a_time_and_smaller_ones_pass_the_next() {
     let budget = budget();
     let first = reserve(&budget, 50 * CAPACITY).await.unwrap();

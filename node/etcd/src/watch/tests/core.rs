@@ -15,6 +15,7 @@ use crate::watch::queue::{Item, ItemKind};
 use crate::watch::watcher::EventOptions;
 use bytes::Buf as _;
 use prost::Message as _;
+use standby_interface::budget::Budget;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 
 fn request(key: &'static str, end: &'static str) -> WatchCreateRequest {
@@ -34,6 +35,22 @@ fn watch_from_now_gets_later_events() {
     harness.apply("b");
     harness.apply("-a");
     assert_eq!(harness.drain(), ["0 created @2", "0 a:3 -a:5 @5"]);
+}
+
+#[test]
+fn a_full_budget_lets_only_one_small_revision_into_each_queue() {
+    let mut harness = Harness::new();
+    harness.core.limit(Budget::new(|| 0));
+    harness.stream = harness.core.open(false, None);
+    harness.create("a", "b", 0);
+    harness.drain();
+    harness.apply("a");
+    assert!(harness.core.plan(harness.stream).is_none());
+    harness.apply("a");
+    assert!(harness.read(2));
+    assert_eq!(harness.drain(), ["0 a:2 a:3 @3"]);
+    harness.apply(&"a".repeat(5_000));
+    assert!(harness.read(2));
 }
 
 #[test]
