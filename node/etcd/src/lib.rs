@@ -10,6 +10,7 @@ pub mod call;
 mod codec;
 pub mod command;
 pub mod error;
+mod frame_cursor;
 mod gateway;
 pub mod health;
 pub mod http;

@@ -228,6 +228,8 @@ pub const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 pub const CONGESTION_WAIT: Duration = Duration::from_secs(2);
 /// The size of such a connection's reads: about two of the smallest calls.
 pub const CONGESTION_READ_BYTES: usize = 128;
+/// The size of its reads within a large request, where no further call can begin.
+pub const CONGESTION_UPLOAD_BYTES: usize = 8 << 10;
 /// Under a memory limit, a connection reads this much before its new calls and requests are charged.
 pub const UNCHARGED_READ_BYTES: usize = 32 << 10;
 /// Interval between a waiting connection's checks for the end of the congestion.

@@ -15,7 +15,6 @@ mod dispatch;
 mod endpoint;
 mod etcd;
 mod fallback;
-mod frame_cursor;
 mod front;
 mod gzip;
 mod ha;

@@ -3,6 +3,7 @@
 //! The HTTP/2 library reads all that has arrived before it starts a call, so bursts on many
 //! connections would be in memory at once. While the node is congested, a connection therefore reads a
 //! few bytes at a time, and none while it has a few calls in progress. Every connection advances.
+//! A large request is read in larger steps, or the keep-alives behind it would wait for many seconds.
 //!
 //! Those calls may themselves need further bytes, or wait for a lock. So a connection that has waited
 //! for [`CONGESTION_WAIT`] reads on until the congestion ends, and its calls may then be refused.
@@ -17,9 +18,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Connection;
+use crate::frame_cursor::FrameCursor;
 use crate::limits::{
-    CALLS_PER_CONNECTION_MIN, CONGESTION_POLL, CONGESTION_READ_BYTES, CONGESTION_WAIT,
-    UNCHARGED_READ_BYTES,
+    CALLS_PER_CONNECTION_MIN, CONGESTION_POLL, CONGESTION_READ_BYTES, CONGESTION_UPLOAD_BYTES,
+    CONGESTION_WAIT, UNCHARGED_READ_BYTES,
 };
 use crate::memory::Pressure;
 
@@ -28,6 +30,8 @@ pub(crate) struct Throttled<R> {
     socket: R,
     connection: Arc<Connection>,
     state: State,
+    /// It is meaningless for HTTP/1.1, which has no bursts of calls.
+    cursor: FrameCursor,
     /// Set after a read from a backlog. Its calls are counted only once the task has yielded, and never
     /// if the next read finds the connection closed.
     has_uncounted_calls: bool,
@@ -52,6 +56,7 @@ impl<R> Throttled<R> {
             socket,
             connection: Arc::clone(connection),
             state: State::Free,
+            cursor: FrameCursor::before_preface(),
             has_uncounted_calls: false,
             uncharged_bytes: 0,
         }
@@ -119,9 +124,15 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
             return yield_task(context);
         }
         if self.connection.memory.is_congested() {
-            let allowed = ready!(self.poll_allowance(context)).min(buffer.remaining());
+            let upload = self
+                .cursor
+                .left_of_full_frame()
+                .min(CONGESTION_UPLOAD_BYTES);
+            let allowed = ready!(self.poll_allowance(context)).saturating_add(upload);
+            let allowed = allowed.min(buffer.remaining());
             let mut part = ReadBuf::new(buffer.initialize_unfilled_to(allowed));
             ready!(Pin::new(&mut self.socket).poll_read(context, &mut part))?;
+            self.cursor.advance(part.filled());
             let count = part.filled().len();
             buffer.advance(count);
             self.has_uncounted_calls = true;
@@ -129,6 +140,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
         }
         let filled = buffer.filled().len();
         let read = Pin::new(&mut self.socket).poll_read(context, buffer);
+        self.cursor.advance(&buffer.filled()[filled..]);
         self.has_uncounted_calls = read.is_ready() && !matches!(self.state, State::Free);
         self.state = if self.has_uncounted_calls {
             State::Slowed

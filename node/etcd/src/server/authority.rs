@@ -15,7 +15,7 @@ use bytes::{Buf, BytesMut};
 use http::uri::Authority;
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::preface::PREFACE;
+use crate::frame_cursor::PREFACE;
 
 /// Size of a frame header: length, type, flags and stream (RFC 9113 §4.1).
 const HEADER_BYTES: usize = 9;

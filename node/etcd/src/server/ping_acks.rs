@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 
-use super::frame_cursor::FrameCursor;
+use crate::frame_cursor::FrameCursor;
 use crate::limits::{PING_ACK_FLUSH_BYTES, PING_ACK_MAX_DELAY_MS, PING_ACK_MIN_DELAY_MS};
 
 /// A ping ACK: length 8, type 6, flag ACK, stream 0, then the ping's eight bytes (RFC 9113 §6.7).

@@ -9,8 +9,7 @@ use standby_interface::limits::HANDSHAKE_TIMEOUT;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::Sleep;
 
-/// The HTTP/2 connection preface (RFC 9113 §3.4). Anything else is treated as HTTP/1.1.
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+use crate::frame_cursor::PREFACE;
 
 /// A reader that fails unless the protocol can be detected in time.
 pub(super) struct PrefaceTimeout<IO> {

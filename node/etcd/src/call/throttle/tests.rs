@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt as _, repeat};
 
 use super::*;
 use crate::call::{Call, CallKind};
+use crate::frame_cursor::PREFACE;
 use crate::memory::Memory;
 
 const BUFFER_BYTES: usize = 4_096;
@@ -17,16 +18,45 @@ async fn next_read(connection: &Arc<Connection>) -> (usize, Duration) {
     (count, start.elapsed())
 }
 
+/// Starts calls until the node is congested.
+fn congest(holder: &Arc<Connection>) -> Vec<Call> {
+    let mut calls = Vec::new();
+    while !holder.memory.is_congested() {
+        let call = Call::new(holder, CallKind::Passing);
+        assert!(call.admit());
+        calls.push(call);
+    }
+    calls
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_congested_node_reads_an_upload_in_few_steps_but_not_the_burst_behind_it() {
+    const FRAMES: usize = 64;
+    let memory = Memory::new(Some(MEMORY_MIN_BYTES));
+    let [holder, uploader] = [(); 2].map(|()| Connection::of_client(&memory));
+    let full_frame = [&[0, 0x40, 0, 0, 0, 0, 0, 0, 1][..], &[7; 0x4000]].concat();
+    let burst = [0, 0, 1, 1, 4, 0, 0, 0, 3, 0x83].repeat(1_000);
+    let sent = [PREFACE, &full_frame.repeat(FRAMES), &burst].concat();
+    let mut socket = Throttled::new(&sent[..], &uploader);
+    let mut buffer = vec![0; sent.len()];
+    let mut left = sent.len() - socket.read(&mut buffer[..1_000]).await.unwrap();
+    let _calls = congest(&holder);
+    let mut reads = 0;
+    while left > burst.len() {
+        left -= socket.read(&mut buffer).await.unwrap();
+        reads += 1;
+    }
+    assert!(reads <= 3 * FRAMES, "{reads} reads");
+    assert!(burst.len() - left <= CONGESTION_READ_BYTES);
+    let next = socket.read(&mut buffer).await.unwrap();
+    assert_eq!(next, CONGESTION_READ_BYTES);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_congestion_delays_only_the_holders_of_calls_and_only_for_a_while() {
     let memory = Memory::new(Some(MEMORY_MIN_BYTES));
     let [holder, other] = [(); 2].map(|()| Connection::of_client(&memory));
-    let mut calls = Vec::new();
-    while !memory.is_congested() {
-        let call = Call::new(&holder, CallKind::Passing);
-        assert!(call.admit());
-        calls.push(call);
-    }
+    let mut calls = congest(&holder);
     assert_eq!(
         next_read(&other).await,
         (CONGESTION_READ_BYTES, Duration::ZERO)
