@@ -19,6 +19,7 @@ use crate::control_plane::{Hosted, with_control_plane};
 use crate::percentile;
 use crate::simulation::{PodKey, Simulation};
 use crate::stores::SPARED;
+use crate::stores::{RECOMMENDED_MILLICORES, with_resources};
 use standby_e2e::cargo::{self, Profile};
 use standby_e2e::cluster::control_plane::Program;
 use standby_e2e::cluster::host::Host;
@@ -153,7 +154,10 @@ impl<'a> Setup<'a> {
         let db = Database::apply(
             cluster,
             &namespace.name,
-            &(unthrottled_manifest("db") + RELAY),
+            &with_resources(
+                &(unthrottled_manifest("db") + RELAY),
+                RECOMMENDED_MILLICORES,
+            ),
         )
         .await?;
         db.wait_for_relays().await?;
