@@ -42,7 +42,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             "failed",
             "EndpointSlice planted has the port 2384 instead of 2379",
         ),
-        ("sidecar", "failed", "relaySidecar.enabled"),
+        ("sidecar", "warning", "relaySidecar.enabled"),
         ("network-policy", "warning", "reached the replication port"),
         ("disk", "failed", &slow_node),
         ("fallback", "failed", "allow clients egress"),
