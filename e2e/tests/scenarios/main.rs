@@ -245,6 +245,7 @@ scenarios! {
     clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
     lifecycle::upgrade_with_relay: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
+    lifecycle::upgrade_fallback_port: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_from_release: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),

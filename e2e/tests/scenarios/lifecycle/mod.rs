@@ -33,6 +33,7 @@ pub mod selftest;
 pub mod selftest_faults;
 pub mod selftest_interrupted;
 pub mod upgrade;
+pub mod upgrade_fallback_port;
 pub mod upgrade_from_release;
 pub mod upgrade_skipping_release;
 pub mod upgrade_with_backups;

@@ -1,5 +1,5 @@
-//! An upgrade from the latest release gives all slices of `db-relay` one port. It fails no request of
-//! a client with a relay, or of one for whose relay a follower stands in.
+//! An upgrade from the latest release fails no request of a client with a relay, or of one for whose
+//! relay a follower stands in.
 
 use serde_json::json;
 use standby_e2e::cluster::layout::HOSTS;
@@ -12,6 +12,11 @@ use crate::support::relay_client::RelayClient;
 use crate::support::relays::wait_for_message;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
+    run_from(env, released::LATEST, 2379).await
+}
+
+/// Upgrades from `release`, in which the followers' slice has `old_port`.
+pub async fn run_from(env: &TestEnv, release: &str, old_port: u16) -> Result<()> {
     let api = &env.cluster.api;
     let wait_for_port = async |port: u16| {
         let wait = format!(
@@ -19,7 +24,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         );
         api.shell(&env.namespace, &wait).await
     };
-    install(env, released::LATEST).await?;
+    install(env, release).await?;
     let db = env.database("db").await?;
     let [relayed, at_primary, at_follower] = HOSTS.map(|name| env.cluster.host(name));
     let template = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": relayed.node()}}});
@@ -34,7 +39,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         )],
     )
     .await?;
-    wait_for_port(2384).await?;
+    wait_for_port(old_port).await?;
     let clients = [
         RelayClient::on_host(&db, at_follower).await?,
         RelayClient::on_host(&db, relayed).await?,
