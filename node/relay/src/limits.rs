@@ -28,6 +28,9 @@ pub const PROBE_CONNECTIONS_MAX: usize = 128;
 pub const FILES_RESERVED: u64 = 256;
 /// Size of the one buffer that all connections share. One call can then empty a receive buffer.
 pub const COPY_BYTES: usize = 2 * SOCKET_BUFFER_BYTES;
+/// How much of a copy is read, and kept in the relay's memory if the destination is full. It is small
+/// beside [`BACKLOG_BYTES`], which leaves it out.
+pub const READ_BYTES: usize = 16 << 10;
 /// Size requested for each send and receive buffer of a relayed socket. Linux doubles it.
 pub const SOCKET_BUFFER_BYTES: usize = 128 << 10;
 /// The kernel's memory for one direction of a connection whose reader has stopped. It is a receive

@@ -1,5 +1,9 @@
-//! Copies bytes between two sockets without a buffer per connection: data is peeked, and consumed
-//! only as far as the other socket took it. The rest stays in the kernel, which slows the sender.
+//! Copies bytes between two sockets through one buffer that all connections share.
+//!
+//! A copy reads its first [`READ_BYTES`], so that a small message takes only two system calls. It
+//! peeks at any further data, and consumes that only as far as the other socket took it. The rest stays
+//! in the kernel, which slows the sender. A connection therefore keeps data of its own only while its
+//! destination is full, and the backlogs limit the number of such connections.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -21,7 +25,7 @@ use tokio::time::timeout;
 use crate::backlog::Backlog;
 use crate::flows::Flow;
 use crate::limits::{
-    COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, NODE_KEEPALIVE_INTERVAL, SOCKET_BUFFER_BYTES,
+    COPY_BYTES, FLUSH_TIMEOUT, KEEPALIVE, NODE_KEEPALIVE_INTERVAL, READ_BYTES, SOCKET_BUFFER_BYTES,
     UNANSWERED_MAX,
 };
 use crate::state::State;
@@ -121,78 +125,109 @@ pub async fn run(client: &TcpStream, server: &TcpStream, flow: &Flow, state: &St
 }
 
 /// Copies until the end of `from`, and passes that on as a half-close. Any data sets `has_data`.
-fn copy(
-    from: &TcpStream,
-    to: &TcpStream,
-    has_data: &AtomicBool,
-    mut backlog: Backlog<'_>,
-    mut waiter: Waiter<'_>,
+fn copy<'a>(
+    from: &'a TcpStream,
+    to: &'a TcpStream,
+    has_data: &'a AtomicBool,
+    backlog: Backlog<'a>,
+    waiter: Waiter<'a>,
 ) -> impl Future<Output = Result<(), Broken>> {
-    poll_fn(move |cx| {
-        BUFFER.with_borrow_mut(|buffer| {
-            poll_copy(cx, from, to, has_data, buffer, &mut backlog, &mut waiter)
-        })
-    })
+    let mut direction = Direction {
+        from,
+        to,
+        has_data,
+        backlog,
+        waiter,
+        unsent: Box::default(),
+    };
+    poll_fn(move |cx| BUFFER.with_borrow_mut(|buffer| direction.poll_copy(cx, buffer)))
 }
 
-/// The loop cannot starve other connections, because each poll spends Tokio's task budget.
-fn poll_copy(
-    cx: &mut Context<'_>,
-    from: &TcpStream,
-    to: &TcpStream,
-    has_data: &AtomicBool,
-    buffer: &mut [u8],
-    backlog: &mut Backlog<'_>,
-    waiter: &mut Waiter<'_>,
-) -> Poll<Result<(), Broken>> {
-    loop {
-        let writable = to.poll_write_ready(cx);
-        // A poll is also pending when the task has used up its budget, which is no backlog.
-        if writable.is_pending() && has_budget_remaining() && !backlog.block(cx.waker()) {
-            return Poll::Ready(Err(Broken::Backlog));
-        }
-        ready!(writable).map_err(|_| Broken::Destination)?;
-        backlog.unblock();
-        ready!(from.poll_read_ready(cx)).map_err(|_| Broken::Source)?;
-        ready!(waiter.poll_turn(cx));
-        has_data.store(true, Ordering::Relaxed);
-        let mut source = Poll::Ready(Ok(Source::Drained));
-        // `WouldBlock` makes Tokio wait for data that arrives after this call has begun. That saves a
-        // system call for each message, which would only find the socket empty.
-        let _ = from.try_io(Interest::READABLE, || {
-            source = poll_copy_once(cx, from, to, buffer);
-            match source {
-                Poll::Ready(Ok(Source::Drained)) => Err(ErrorKind::WouldBlock.into()),
-                _ => Ok(()),
+/// One direction of a connection.
+struct Direction<'a> {
+    from: &'a TcpStream,
+    to: &'a TcpStream,
+    has_data: &'a AtomicBool,
+    backlog: Backlog<'a>,
+    waiter: Waiter<'a>,
+    /// The bytes that were read from `from`, and that `to` has not taken yet.
+    unsent: Box<[u8]>,
+}
+
+impl Direction<'_> {
+    /// The loop cannot starve other connections, because each poll spends Tokio's task budget.
+    fn poll_copy(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<Result<(), Broken>> {
+        loop {
+            let writable = self.to.poll_write_ready(cx);
+            // A poll is also pending when the task has used up its budget, which is no backlog.
+            if writable.is_pending() && has_budget_remaining() && !self.backlog.block(cx.waker()) {
+                return Poll::Ready(Err(Broken::Backlog));
             }
-        });
-        if ready!(source)? == Source::Closed {
-            let closed = SockRef::from(to).shutdown(Shutdown::Write);
-            return Poll::Ready(closed.map_err(|_| Broken::Destination));
+            ready!(writable).map_err(|_| Broken::Destination)?;
+            self.backlog.unblock();
+            // This needs no turn, because nothing bounds the memory of connections that wait for one.
+            if !self.unsent.is_empty() {
+                let written = write(self.to, &self.unsent)?;
+                self.has_data.store(true, Ordering::Relaxed);
+                self.unsent = self.unsent[written..].into();
+                continue;
+            }
+            ready!(self.from.poll_read_ready(cx)).map_err(|_| Broken::Source)?;
+            ready!(self.waiter.poll_turn(cx));
+            self.has_data.store(true, Ordering::Relaxed);
+            let mut source = Ok(Source::Drained);
+            // `WouldBlock` makes Tokio wait for data that arrives after this call has begun. That saves a
+            // system call for each message, which would only find the socket empty.
+            let _ = self.from.try_io(Interest::READABLE, || {
+                source = self.copy_once(cx, buffer);
+                match source {
+                    Ok(Source::Drained) => Err(ErrorKind::WouldBlock.into()),
+                    _ => Ok(()),
+                }
+            });
+            if source? == Source::Closed {
+                let closed = SockRef::from(self.to).shutdown(Shutdown::Write);
+                return Poll::Ready(closed.map_err(|_| Broken::Destination));
+            }
+        }
+    }
+
+    /// Copies as much as `to` takes in one write.
+    fn copy_once(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Result<Source, Broken> {
+        let (head, tail) = buffer.split_at_mut(READ_BYTES);
+        let read = match self.from.try_read(head) {
+            Ok(0) => return Ok(Source::Closed),
+            Ok(read) => read,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(Source::Drained),
+            Err(_) => return Err(Broken::Source),
+        };
+        let mut peeked = ReadBuf::new(tail);
+        let peek = (read == READ_BYTES).then(|| self.from.poll_peek(cx, &mut peeked));
+        let length = read + peeked.filled().len();
+        let written = write(self.to, &buffer[..length])?;
+        if written < read {
+            self.unsent = buffer[written..read].into();
+        }
+        // Consume exactly what was written. Any bytes that stayed would be sent again.
+        if written > read && discard(self.from, written - read).ok() != Some(written - read) {
+            return Err(Broken::Source);
+        }
+        match peek {
+            Some(Poll::Ready(Err(_))) => Err(Broken::Source),
+            // The task may only have used up its budget.
+            Some(Poll::Pending) => Ok(Source::MayHaveMore),
+            _ if written == length && length < buffer.len() => Ok(Source::Drained),
+            _ => Ok(Source::MayHaveMore),
         }
     }
 }
 
-/// Copies as much as `to` takes in one write.
-fn poll_copy_once(
-    cx: &mut Context<'_>,
-    from: &TcpStream,
-    to: &TcpStream,
-    buffer: &mut [u8],
-) -> Poll<Result<Source, Broken>> {
-    let peeked = ready!(from.poll_peek(cx, &mut ReadBuf::new(buffer)));
-    let peeked = peeked.map_err(|_| Broken::Source)?;
-    if peeked == 0 {
-        return Poll::Ready(Ok(Source::Closed));
+/// Returns how many bytes `to` took, which is none if it is full.
+fn write(to: &TcpStream, bytes: &[u8]) -> Result<usize, Broken> {
+    match to.try_write(bytes) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
+        written => written.map_err(|_| Broken::Destination),
     }
-    Poll::Ready(match to.try_write(&buffer[..peeked]) {
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(Source::MayHaveMore),
-        Err(_) => Err(Broken::Destination),
-        // Consume exactly what was written. Any bytes that stayed would be sent again.
-        Ok(written) if discard(from, written).ok() != Some(written) => Err(Broken::Source),
-        Ok(written) if written == peeked && peeked < buffer.len() => Ok(Source::Drained),
-        Ok(_) => Ok(Source::MayHaveMore),
-    })
 }
 
 /// Consumes `bytes` that have been peeked.
@@ -201,3 +236,6 @@ fn discard(from: &TcpStream, bytes: usize) -> io::Result<usize> {
         SockRef::from(from).recv_with_flags(&mut discarded[..bytes], DISCARD_FLAGS)
     })
 }
+
+#[cfg(test)]
+mod tests;
