@@ -102,18 +102,34 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
             "{node} never takes over: its group has promotion: Never"
         )));
     }
-    Some(match name {
+    match name {
+        "fence" => Some(fence(observation)),
+        "restart" => Some(restart(observation)),
+        "revoke-certificates" => Some(revocation(ctx)),
+        "paused" if requests.paused => Some(done("the operator changes nothing")),
+        _ => verdict_from_view(ctx, situation, name),
+    }
+}
+
+/// The verdict on a request whose outcome depends on the recorded view.
+fn verdict_from_view(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdict> {
+    let observation = ctx.observation;
+    let requests = &observation.cluster.requests;
+    let verdict = match name {
         "switchover" => switchover(ctx, situation, requests.switchover.as_ref()?),
         "promote" => promote(ctx, situation, requests.promote.as_ref()?),
         "accept-data-loss" => accept_data_loss(ctx, situation, requests.accept_data_loss.as_ref()?),
         "accept-recovery" => {
             accept_recovery(observation, situation, requests.accept_recovery.as_ref()?)
         }
-        "fence" => fence(observation),
-        "restart" => restart(observation),
-        "revoke-certificates" => revocation(ctx),
-        "paused" if requests.paused => done("the operator changes nothing"),
         _ => site::verdict(observation, situation, name)?,
+    };
+    // The view is unknown after a failed write, which may be the one that carries out this request.
+    // A refusal would then end the plugin's wait, and an expiry would stay in the status.
+    Some(if situation.phase == Phase::ViewUnknown {
+        waiting(situation)
+    } else {
+        verdict
     })
 }
 

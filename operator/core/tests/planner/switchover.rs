@@ -153,6 +153,31 @@ fn request_for_a_past_epoch_expires_and_for_a_future_one_is_refused() {
 }
 
 #[test]
+fn requests_wait_while_the_view_is_unknown() {
+    let loss =
+        r#"{"cluster":"shop/db","node":"db-3","epoch":2,"losesUpTo":1,"by":"ann","why":"fire"}"#;
+    let recovery = r#"{"cluster":"shop/db","epoch":2,"by":"ann","why":"fire"}"#;
+    for (annotation, value) in [
+        (names::ANNOTATION_SWITCHOVER, "db-2@2"),
+        (names::ANNOTATION_PROMOTE, "db-2@2"),
+        (names::ANNOTATION_ACCEPT_DATA_LOSS, loss),
+        (names::ANNOTATION_ACCEPT_RECOVERY, recovery),
+    ] {
+        let mut observation = observed(Some(healthy_view()));
+        observation.recorded = Recorded::Unknown;
+        observation.annotate(annotation, value);
+        let plan = steady_plan(&observation);
+        let reason = "waiting: the recorded view could not be read yet";
+        assert_eq!(
+            request_outcome(&plan),
+            (Outcome::Accepted, reason),
+            "{annotation}"
+        );
+        assert_eq!(plan.view_to_record(), None, "{annotation}");
+    }
+}
+
+#[test]
 fn unsafe_switchover_is_refused_with_a_reason() {
     let refused = |observation: &Observation, fragment: &str| {
         let plan = steady_plan(observation);

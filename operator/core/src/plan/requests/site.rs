@@ -17,7 +17,7 @@ pub(super) fn verdict(
     name: &str,
 ) -> Option<Verdict> {
     let requests = &observation.cluster.requests.site;
-    let decide = match name {
+    Some(match name {
         "demote" => {
             let (successor, epoch) = requests.demote.as_ref()?;
             demote(observation, situation, successor, *epoch)
@@ -26,12 +26,6 @@ pub(super) fn verdict(
         "force-promote-site" => force(observation, situation, requests.force.as_ref()?),
         "discard-volumes" => discard(observation),
         _ => return None,
-    };
-    // Without the recorded view, the role may be out of date, and a final verdict would stick.
-    Some(if situation.phase == Phase::ViewUnknown {
-        waiting(situation)
-    } else {
-        decide
     })
 }
 
