@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use rand::{Rng as _, SeedableRng as _};
+use standby_node::limits::DISK_FLOOR_BYTES;
 use standby_rewind::zeo::{self, Options, Source};
 use standby_rewind::{Report, Result};
 use standby_testkit::{ClusterSpec, Interface, Tmpfs};
@@ -471,8 +472,12 @@ async fn a_full_disk_refuses_the_whole_rewind() {
     let flags = rustix::fs::FallocateFlags::empty();
     let bytes = space.f_bavail * space.f_frsize;
     rustix::fs::fallocate(&ballast, flags, 0, bytes - (40 << 20)).expect("fill the disk");
+    // A measurement from the middle of the allocation can show a full disk whose reserve still
+    // admits this commit.
     cluster
-        .wait(0, "a full disk", |report| report.disk_full)
+        .wait(0, "a full disk without a reserve", |report| {
+            report.disk_full && report.disk_free_bytes < DISK_FLOOR_BYTES
+        })
         .await
         .expect("it is noticed");
     assert_fails(rewind(&link, target).await, "NoSpace", "too full");
