@@ -30,10 +30,12 @@ const CORRUPTIONS: &[(&str, Corruption, &str)] = &[
 ];
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    // First run the checker's own unit tests.
+    // First run the checker's own unit tests. With the settings of its build, Go compiles their
+    // dependencies only once.
     let mut tests = Command::new("go");
     tests
-        .args(["test", "./..."])
+        .args(["test", "-trimpath", "./..."])
+        .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")])
         .current_dir(repository().join("e2e/go/judge"));
     command::output(tests, BUILD_TIMEOUT).await?;
 
