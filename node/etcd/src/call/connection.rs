@@ -3,9 +3,10 @@
 //! The HTTP/2 library never shrinks a connection's table of streams. So a connection is charged an
 //! entry for each call at its peak, and only closing it frees them.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 
+use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use standby_diagnosis::top::Source;
 use standby_interface::budget::Client;
@@ -52,8 +53,12 @@ pub(crate) struct Connection {
     pub(super) streams_closing: CancellationToken,
     /// The most entries that the table of streams has had in use.
     peak_entries: AtomicU64,
-    /// A refused call ends at once, but keeps its entry until its answer is written.
-    unflushed_refusals: AtomicU64,
+    /// The refused calls whose tasks have not answered yet.
+    open_refusals: AtomicU64,
+    /// A call that was refused or has failed keeps its entry until its answer is written.
+    unflushed_errors: AtomicU64,
+    /// A read that waits for either of those.
+    pub(super) blocked_read: AtomicWaker,
     table: Mutex<Charge>,
     buffers: Charge,
     _reclaimable: Option<Reclaimable>,
@@ -64,6 +69,7 @@ pub(super) struct OpenCall {
     kind: CallKind,
     connection: Arc<Connection>,
     charge: Charge,
+    is_refused: AtomicBool,
 }
 
 impl Drop for OpenCall {
@@ -72,6 +78,9 @@ impl Drop for OpenCall {
         account.calls.fetch_sub(1, Relaxed);
         if self.kind == CallKind::WatchStream {
             account.watch_streams.fetch_sub(1, Relaxed);
+        }
+        if *self.is_refused.get_mut() && self.connection.open_refusals.fetch_sub(1, Relaxed) == 1 {
+            self.connection.blocked_read.wake();
         }
         self.connection.update_slot();
     }
@@ -97,7 +106,9 @@ impl Connection {
             evictable_slot: OnceLock::new(),
             streams_closing: CancellationToken::new(),
             peak_entries: AtomicU64::new(0),
-            unflushed_refusals: AtomicU64::new(0),
+            open_refusals: AtomicU64::new(0),
+            unflushed_errors: AtomicU64::new(0),
+            blocked_read: AtomicWaker::new(),
             table: Mutex::new(account.charge(Purpose::Table, 0)),
             buffers: account.charge(Purpose::Connection, 0),
             _reclaimable: None,
@@ -153,9 +164,22 @@ impl Connection {
         self.memory.has_too_many_queued_calls() && !is_exempt
     }
 
+    pub(super) fn has_open_refusals(&self) -> bool {
+        self.open_refusals.load(Relaxed) > 0
+    }
+
+    /// Notes that a call has ended with an answer that has only headers.
+    pub(crate) fn count_error(&self) {
+        self.unflushed_errors.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn unflushed_errors(&self) -> u64 {
+        self.unflushed_errors.load(Relaxed)
+    }
+
     /// Notes that the socket has taken all that was written to it.
     pub(super) fn flushed(&self) {
-        self.unflushed_refusals.store(0, Relaxed);
+        self.unflushed_errors.store(0, Relaxed);
     }
 
     pub(super) fn count_call(self: &Arc<Self>, kind: CallKind) -> OpenCall {
@@ -170,7 +194,7 @@ impl Connection {
             CallKind::Passing => account.charge(Purpose::Call, MEMORY_CALL_BYTES),
         };
         self.update_slot();
-        let entries = calls.max(self.unflushed_refusals.load(Relaxed));
+        let entries = calls.max(self.unflushed_errors());
         if entries
             > self
                 .peak_entries
@@ -185,14 +209,15 @@ impl Connection {
             kind,
             connection: Arc::clone(self),
             charge,
+            is_refused: AtomicBool::new(false),
         }
     }
 
     /// Returns whether the node has the memory for `call`, and counts a refusal if not.
     pub(super) fn admit(&self, call: &OpenCall) -> bool {
         let fits = call.charge.fits();
-        if !fits {
-            self.unflushed_refusals.fetch_add(1, Relaxed);
+        if !fits && !call.is_refused.swap(true, Relaxed) {
+            self.open_refusals.fetch_add(1, Relaxed);
             self.memory.note_refusal();
         }
         fits

@@ -7,6 +7,10 @@
 //!
 //! Those calls may themselves need further bytes, or wait for a lock. So a connection that has waited
 //! for [`CONGESTION_WAIT`] reads on until the congestion ends, and its calls may then be refused.
+//!
+//! A refusal, like any other error, takes an entry in the table of streams until it is written, and that
+//! table never shrinks. So under pressure, a connection answers before it reads more. Yielding is not enough
+//! for that, because the library reads again for each call that it starts.
 
 use std::io;
 use std::pin::Pin;
@@ -37,6 +41,9 @@ pub(crate) struct Throttled<R> {
     has_uncounted_calls: bool,
     /// What was read since the task last yielded.
     uncharged_bytes: usize,
+    /// The connection's unflushed errors when the socket last took data. Waiting for a flush instead could
+    /// delay a slow client's keep-alives for a whole download.
+    errors_at_last_write: u64,
 }
 
 enum State {
@@ -59,6 +66,35 @@ impl<R> Throttled<R> {
             cursor: FrameCursor::before_preface(),
             has_uncounted_calls: false,
             uncharged_bytes: 0,
+            errors_at_last_write: 0,
+        }
+    }
+
+    fn has_unwritten_errors(&self) -> bool {
+        self.connection.unflushed_errors() > self.errors_at_last_write
+    }
+
+    /// Waits until the connection has answered the calls that were refused, or have failed under pressure.
+    fn poll_answered(&self, context: &Context<'_>) -> Poll<()> {
+        let connection = &self.connection;
+        let must_wait = || {
+            connection.has_open_refusals()
+                || (self.has_unwritten_errors() && connection.memory.pressure() > Pressure::None)
+        };
+        if must_wait() {
+            connection.blocked_read.register(context.waker());
+            // The last refusal may have ended on another thread before the waker was there.
+            if must_wait() {
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(())
+    }
+
+    fn note_write(&mut self) {
+        if self.has_unwritten_errors() {
+            self.errors_at_last_write = self.connection.unflushed_errors();
+            self.connection.blocked_read.wake();
         }
     }
 
@@ -119,6 +155,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Throttled<R> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        ready!(self.poll_answered(context));
         if std::mem::take(&mut self.has_uncounted_calls) || self.connection.must_yield() {
             self.uncharged_bytes = 0;
             return yield_task(context);
@@ -163,7 +200,9 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Throttled<W> {
         context: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(context, data)
+        let written = ready!(Pin::new(&mut self.socket).poll_write(context, data));
+        self.note_write();
+        Poll::Ready(written)
     }
 
     fn poll_write_vectored(
@@ -171,7 +210,9 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Throttled<W> {
         context: &mut Context<'_>,
         data: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(context, data)
+        let written = ready!(Pin::new(&mut self.socket).poll_write_vectored(context, data));
+        self.note_write();
+        Poll::Ready(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -179,8 +220,11 @@ impl<W: AsyncWrite + Unpin> AsyncWrite for Throttled<W> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let flushed = Pin::new(&mut self.socket).poll_flush(context);
-        flushed.map_ok(|()| self.connection.flushed())
+        ready!(Pin::new(&mut self.socket).poll_flush(context))?;
+        self.note_write();
+        self.connection.flushed();
+        self.errors_at_last_write = 0;
+        Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

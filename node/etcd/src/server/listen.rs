@@ -351,6 +351,9 @@ fn respond<S: Handler>(
             body = listing.into_body(call.clone());
             keeps_chunks_whole = false;
         }
+        if body.is_end_stream() {
+            call.connection().count_error();
+        }
         let body = Outbound::new(call, body, keeps_chunks_whole).await;
         Ok(Response::from_parts(head, body))
     })
