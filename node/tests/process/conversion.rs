@@ -29,6 +29,8 @@ async fn convert(cluster: &mut LoopbackCluster, at: usize, keys: std::ops::Range
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_has_segments() {
     let cluster = start::<Client>(2).await;
+    // Each node converts just before it applies its first entry, and the primary may be the slower one.
+    create_all(&mut client::<Client>(&cluster, 0).await, 0..1).await;
     catch_up(&cluster, 1).await;
     assert_eq!(has_segments(&cluster), [true, true]);
 }

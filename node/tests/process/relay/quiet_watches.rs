@@ -25,7 +25,11 @@ async fn await_watchers(cluster: &LoopbackCluster, nodes: &[usize]) -> Result<()
         let mut watchers = 0;
         for at in nodes {
             let address = cluster.node(*at).probe_address();
-            watchers += http::metric(&address, "etcd_debugging_mvcc_watcher_total").await?;
+            // A starting node answers probes before it has the interface's metrics.
+            match http::metric(&address, "etcd_debugging_mvcc_watcher_total").await {
+                Ok(count) => watchers += count,
+                Err(_) => return Ok(None),
+            }
         }
         Ok((watchers == 3).then_some(()))
     };
