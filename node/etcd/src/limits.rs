@@ -517,6 +517,8 @@ pub const MEMORY_SMALL_LASTING_BYTES: u64 = 64 << 10;
 pub const MEMORY_SMALL_PASSING_BYTES: u64 = 5 << 19;
 /// The same for the number of its calls. A throttled connection has no more.
 pub const SMALL_HOLDER_CALLS: u64 = 2 * CALLS_PER_CONNECTION_MIN;
+/// The open calls of a client that makes one at a time, because its last response may still count.
+pub const SEQUENTIAL_CLIENT_CALLS: u64 = 2;
 /// Interval between the reclaimer's passes under pressure.
 pub const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a connection may stall, or take to leave, when others need its memory.

@@ -28,7 +28,7 @@ pub(crate) struct Account {
     pub reconnect: Signal,
     /// Closes the connection at once.
     pub abort: Signal,
-    /// The reclaimer's passes since the connection last returned passing memory, or had none.
+    /// The reclaimer's passes since the connection's calls last advanced, or it had none.
     pub(super) stalled_passes: AtomicU32,
     /// The reclaimer's passes since one of the signals was raised.
     pub(super) leaving_passes: AtomicU32,
@@ -86,8 +86,17 @@ impl Account {
 
     /// An empty charge for a request; `None` without a limit.
     pub fn request(self: &Arc<Self>) -> Option<Charge> {
+        self.charge_if_limited(Purpose::Request)
+    }
+
+    /// An empty charge for a write; `None` without a limit.
+    pub fn write(self: &Arc<Self>) -> Option<Charge> {
+        self.charge_if_limited(Purpose::Write)
+    }
+
+    fn charge_if_limited(self: &Arc<Self>, purpose: Purpose) -> Option<Charge> {
         let has_limit = self.pool.shares.is_some();
-        has_limit.then(|| self.charge(Purpose::Request, 0))
+        has_limit.then(|| self.charge(purpose, 0))
     }
 
     /// The open calls that end by themselves.
@@ -177,7 +186,9 @@ impl Charge {
                 .add(self.purpose, bytes.wrapping_sub(self.tenant_bytes));
             self.tenant_bytes = bytes;
         }
-        if bytes < self.bytes && self.purpose.is_passing() {
+        // A request grows as it arrives, so that is progress too.
+        let has_advanced = bytes < self.bytes || self.purpose == Purpose::Request;
+        if has_advanced && self.purpose.is_passing() {
             account.stalled_passes.store(0, Relaxed);
         }
         self.bytes = bytes;
@@ -220,7 +231,7 @@ impl Charge {
             Purpose::Call => Demand::Call {
                 count: self.account.passing_calls(),
             },
-            Purpose::Request => Demand::Request {
+            Purpose::Request | Purpose::Write => Demand::Request {
                 bytes: self.bytes,
                 held: charged.passing(),
             },

@@ -17,13 +17,21 @@ pub(crate) enum Purpose {
     /// A call whose task has not run yet, whether or not it is refused.
     Queued,
     Request,
+    /// The copies of an admitted write, until it is applied.
+    Write,
     /// A part of a response that the connection has taken but not written.
     Frame,
 }
 
 impl Purpose {
     const LASTING: [Self; 3] = [Self::Connection, Self::Stream, Self::Table];
-    const PASSING: [Self; 4] = [Self::Call, Self::Queued, Self::Request, Self::Frame];
+    const PASSING: [Self; 5] = [
+        Self::Call,
+        Self::Queued,
+        Self::Request,
+        Self::Write,
+        Self::Frame,
+    ];
 
     pub(super) fn is_passing(self) -> bool {
         Self::PASSING.contains(&self)

@@ -9,7 +9,8 @@
 
 use crate::limits::{
     CALLS_PER_CONNECTION_MIN, MEMORY_PER_CLIENT_BYTES, MEMORY_SMALL_LASTING_BYTES,
-    MEMORY_SMALL_PASSING_BYTES, MEMORY_TINY_REQUEST_BYTES, SMALL_HOLDER_CALLS,
+    MEMORY_SMALL_PASSING_BYTES, MEMORY_TINY_REQUEST_BYTES, SEQUENTIAL_CLIENT_CALLS,
+    SMALL_HOLDER_CALLS,
 };
 
 /// How short of memory a node is. Each level includes the reactions of those before it.
@@ -191,14 +192,13 @@ impl Usage {
     }
 
     /// The calls that a connection may have whatever others hold. Thousands of connections could exhaust
-    /// the memory with these alone, so they shrink near the limit. A client that makes one call at a time
-    /// needs two, because its last response may still count.
+    /// the memory with these alone, so they shrink near the limit.
     fn exempt_calls(&self) -> u64 {
         let critical = self.threshold(Pressure::Critical);
         if self.total < critical {
             CALLS_PER_CONNECTION_MIN
         } else if self.total < critical.midpoint(self.limit) {
-            2
+            SEQUENTIAL_CLIENT_CALLS
         } else {
             0
         }

@@ -87,13 +87,17 @@ fn observe(account: &Account) -> Holder {
     let calls = account.calls.load(Relaxed);
     let entries_in_use = calls.saturating_sub(TABLE_ENTRIES_MIN) * MEMORY_TABLE_ENTRY_BYTES;
     let passing = account.charged.passing();
-    if passing == 0 {
+    let writes = account.charged.of(Purpose::Write);
+    // An admitted write waits for the node, not for its client.
+    if passing == 0 || writes > 0 {
         account.stalled_passes.store(0, Relaxed);
     }
     let is_leaving = account.reconnect.is_raised() || account.abort.is_raised();
     Holder {
         lasting: account.charged.lasting(),
         passing,
+        requests: account.charged.of(Purpose::Request) + writes,
+        passing_calls: account.passing_calls(),
         spare: account
             .charged
             .of(Purpose::Table)
@@ -106,3 +110,6 @@ fn observe(account: &Account) -> Holder {
             .then(|| RECLAIM_INTERVAL * account.leaving_passes.fetch_add(1, Relaxed)),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -11,7 +11,8 @@ use standby_interface::Limit;
 
 use super::pressure::{Pressure, Usage};
 use crate::limits::{
-    MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, RECLAIM_GRACE, RECONNECT_GRACE, SMALL_HOLDER_CALLS,
+    MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, RECLAIM_GRACE, RECONNECT_GRACE,
+    SEQUENTIAL_CLIENT_CALLS, SMALL_HOLDER_CALLS,
 };
 
 /// What a connection holds, in bytes.
@@ -19,16 +20,32 @@ use crate::limits::{
 pub(super) struct Holder {
     pub lasting: u64,
     pub passing: u64,
+    /// The part of `passing` that its requests and writes take.
+    pub requests: u64,
+    pub passing_calls: u64,
     /// The part of `lasting` that its past bursts have left in its table of streams.
     pub spare: u64,
     /// Whether it and its tenant's older connections hold more than an equal share of the lasting memory.
     pub is_excess: bool,
     pub has_calls: bool,
     pub has_watches: bool,
-    /// For how long it has returned none of its passing memory.
+    /// For how long none of its calls has advanced.
     pub stalled_for: Duration,
     /// The time since it was chosen, if it was.
     pub leaving_for: Option<Duration>,
+}
+
+impl Holder {
+    /// The request of a client that makes one call at a time is no burst, however large. If it does not
+    /// fit, refusing it frees as much as closing the connection, and spares the client's streams.
+    const fn has_burst(&self) -> bool {
+        let spared = if self.passing_calls <= SEQUENTIAL_CLIENT_CALLS {
+            self.requests
+        } else {
+            0
+        };
+        self.passing.saturating_sub(spared) > SMALL_HOLDER_CALLS * MEMORY_CALL_BYTES
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,8 +142,7 @@ impl Plan<'_> {
             return;
         };
         let ranked = self.ranked(|holder| {
-            let has_burst = holder.passing > SMALL_HOLDER_CALLS * MEMORY_CALL_BYTES;
-            let is_due = holder.stalled_for >= RECLAIM_GRACE || (is_critical && has_burst);
+            let is_due = holder.stalled_for >= RECLAIM_GRACE || (is_critical && holder.has_burst());
             (is_due && holder.passing >= average).then_some(holder.passing)
         });
         for index in ranked {

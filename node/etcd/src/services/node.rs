@@ -380,7 +380,7 @@ impl<R: Replication<Outcome>> Node<R> {
         creates_key: impl Fn() -> bool,
     ) -> Result<(Option<Charge>, Option<SemaphorePermit<'a>>), EtcdError> {
         let account = Call::account_of(extensions, self.view().memory());
-        let mut memory = account.request();
+        let mut memory = account.write();
         if memory
             .as_mut()
             .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))

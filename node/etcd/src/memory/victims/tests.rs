@@ -76,6 +76,21 @@ fn stalled_calls_are_aborted_only_once_they_keep_others_out() {
 }
 
 #[test]
+fn at_the_last_level_a_burst_is_aborted_but_a_single_request_only_if_it_stalls() {
+    let puts = |passing_calls, stalled_for| Holder {
+        passing: 3 * MIB + passing_calls * MEMORY_CALL_BYTES,
+        requests: 3 * MIB,
+        passing_calls,
+        stalled_for,
+        ..Holder::default()
+    };
+    let at_last_level = |holder| choose(usage(Pressure::Critical, 1, 50), true, &[holder]);
+    assert_eq!(at_last_level(puts(1, Duration::ZERO)), [None]);
+    assert_eq!(at_last_level(puts(1, RECLAIM_GRACE)), [ABORTED]);
+    assert_eq!(at_last_level(puts(3, Duration::ZERO)), [ABORTED]);
+}
+
+#[test]
 fn the_largest_and_newest_holder_loses_its_streams_and_then_its_connection() {
     let mut holders = [watching(30, 0), watching(30, 0), watching(1, 0)];
     assert_eq!(

@@ -1,0 +1,32 @@
+use standby_interface::limits::MEMORY_MIN_BYTES;
+
+use super::*;
+use crate::limits::RECLAIM_GRACE;
+use crate::memory::Memory;
+
+/// Returns whether `account` counts as stalled after many passes, with `between` before each.
+fn stalls(account: &Account, mut between: impl FnMut()) -> bool {
+    (0..100).any(|_| {
+        between();
+        observe(account).stalled_for >= RECLAIM_GRACE
+    })
+}
+
+#[test]
+fn an_upload_stalls_only_when_no_more_of_it_arrives() {
+    let account = Memory::new(Some(MEMORY_MIN_BYTES)).open_account();
+    let mut request = account.request().unwrap();
+    assert!(!stalls(&account, || assert!(request.grow(8 << 10))));
+    assert!(stalls(&account, || ()));
+}
+
+#[test]
+fn a_write_that_waits_for_the_node_is_no_stall() {
+    let account = Memory::new(Some(MEMORY_MIN_BYTES)).open_account();
+    let _response = account.charge(Purpose::Frame, 64 << 10);
+    let mut write = account.write().unwrap();
+    assert!(write.grow(1 << 20));
+    assert!(!stalls(&account, || ()));
+    drop(write);
+    assert!(stalls(&account, || ()));
+}
