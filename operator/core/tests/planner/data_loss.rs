@@ -232,7 +232,9 @@ fn recovery_onto_a_lagging_node_needs_an_approval_that_names_the_loss() {
         .iter()
         .find(|option| option.action.as_str() == "acceptRecovery");
     let offered = offered.expect("the option is offered");
-    assert!(offered.cost.starts_with("LOSES up to "), "{}", offered.cost);
+    // The only report is the lagging node's own, which cannot show how much it lacks.
+    let cost = &offered.cost;
+    assert!(cost.starts_with("LOSES an unknown number of "), "{cost}");
     let at_risk = offered.loses_up_to.expect("the option states the loss");
     let too_little = format!(r#""losesUpTo":{},"#, at_risk - 1);
     for loss in ["", &too_little] {

@@ -6,7 +6,7 @@ use standby_core::View;
 
 use super::option::{
     ManualAction, ManualOption, TROUBLESHOOTING_PAGE, annotate_command, deleted_pvc_warning,
-    restart_command, unready_host,
+    lost_entries, restart_command, unready_host,
 };
 use crate::assess::{Situation, standby_targets};
 use crate::health::primary::refusing_replicas;
@@ -101,7 +101,8 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
     let epoch = view.epoch;
     let at_risk = data_loss::highest_at_risk(ctx, view);
     let mut reports = observation.last_reports();
-    let caveat = if reports.any(|report| data_loss::is_in_sync(ctx, view, report)) {
+    let has_in_sync_node = reports.any(|report| data_loss::is_in_sync(ctx, view, report));
+    let caveat = if has_in_sync_node {
         ""
     } else {
         "; PERHAPS MORE: no node that was in sync is reachable with all of its data"
@@ -109,11 +110,7 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
     let option = |report: &NodeReport| {
         let name = &report.node.name;
         let last = report.last.index;
-        let entries = match at_risk.0.saturating_sub(last.0) {
-            // Only an in-sync node could show that nothing is lost. A salvaged one has skipped indexes.
-            0 if !caveat.is_empty() => "an unknown number of".to_owned(),
-            count => format!("up to {count}"),
-        };
+        let entries = lost_entries(last, at_risk, has_in_sync_node);
         let cost = format!(
             "LOSES {entries} acknowledged entries, as far as is known: {name} ends at \
              {last}, and {at_risk} may have been acknowledged{caveat}"

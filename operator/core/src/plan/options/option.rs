@@ -3,6 +3,7 @@
 use std::fmt;
 
 use standby_api::names;
+use standby_core::Index;
 
 use crate::model::{HostFacts, Observation};
 
@@ -147,4 +148,15 @@ pub(super) fn deleted_pvc_warning(observation: &Observation, name: &str) -> Opti
              not run again, see \"A deleted PVC is still needed\" in {TROUBLESHOOTING_PAGE}"
         )
     })
+}
+
+/// How many entries a node that ends at `last` may lack, in words that complete "LOSES ... entries".
+///
+/// Without an in-sync node to compare with, a difference of zero proves nothing: that node may have been
+/// further ahead, and a salvaged node has skipped indexes.
+pub(super) fn lost_entries(last: Index, at_risk: Index, has_in_sync_node: bool) -> String {
+    match at_risk.0.saturating_sub(last.0) {
+        0 if !has_in_sync_node => "an unknown number of".to_owned(),
+        count => format!("up to {count}"),
+    }
 }

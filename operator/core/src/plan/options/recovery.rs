@@ -3,7 +3,9 @@
 use standby_api::names;
 use standby_core::View;
 
-use super::option::{ManualAction, ManualOption, annotate_command, deleted_pvc_warning};
+use super::option::{
+    ManualAction, ManualOption, annotate_command, deleted_pvc_warning, lost_entries,
+};
 use crate::assess::{Situation, ViewRecovery};
 use crate::model::{NodeFacts, NodeRole, Observation, Recovery};
 use crate::rules::data_loss;
@@ -113,9 +115,9 @@ fn known_loss(observation: &Observation, situation: &Situation, recovery: &Recov
         .live(next_primary)
         .map(|report| report.last.index)
         .unwrap_or_default();
-    let entries = at_risk.0.saturating_sub(last.0);
+    let entries = lost_entries(last, at_risk, false);
     format!(
-        "LOSES up to {entries} acknowledged entries, as far as is known: {} ends at {last}, and \
+        "LOSES {entries} acknowledged entries, as far as is known: {} ends at {last}, and \
          {at_risk} may have been acknowledged, PERHAPS MORE; and ",
         next_primary.name
     )
