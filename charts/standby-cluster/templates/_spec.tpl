@@ -32,9 +32,11 @@
 {{- if not (dig "storage" "size" "" $spec) -}}
 {{- fail "spec.storage.size is required" -}}
 {{- end -}}
-{{- $memory := dig "resources" "limits" "memory" "" $spec | toString -}}
+{{- range $path, $block := dict "spec" $spec "spec.relay" ($spec.relay | default dict) -}}
+{{- $memory := dig "resources" "limits" "memory" "" $block | toString -}}
 {{- if regexMatch "^[0-9]{1,9}m$" $memory -}}
-{{- fail (printf "spec.resources.limits.memory is too small for any process, was %q; write mebibytes as in 512Mi" $memory) -}}
+{{- fail (printf "%s.resources.limits.memory is too small for any process, was %q; write mebibytes as in 512Mi" $path $memory) -}}
+{{- end -}}
 {{- end -}}
 {{- if eq .Values.preset "kamaji" -}}
 {{- if eq (toString $spec.interface) "Zeo" -}}

@@ -351,7 +351,7 @@ groups:
           summary: "{{ $labels.host }} has no working relay of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}."
           description: >-
             The condition RelayReady says whether that host's clients are served without it.
-            If the relay gets too little CPU, raise its request in spec.relay.resources.
+            If the relay gets too little CPU, raise its request in spec.relay.resources, or in spec.relay.podTemplate if it is set there.
       - alert: StandbyRelayFull
         expr: |
           max by (cluster_namespace, cluster_name, host) (

@@ -561,7 +561,7 @@ tests:
               summary: a has no working relay of shop/db.
               description: >-
                 The condition RelayReady says whether that host's clients are served without it.
-                If the relay gets too little CPU, raise its request in spec.relay.resources.
+                If the relay gets too little CPU, raise its request in spec.relay.resources, or in spec.relay.podTemplate if it is set there.
               runbook_url: docs/runbook.md#standbyrelaymissing
     promql_expr_test:
       - eval_time: 4m

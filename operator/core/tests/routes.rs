@@ -452,15 +452,44 @@ fn the_advice_for_a_starved_relay_names_its_cpu_limit() {
         let relay = observation.cluster.relay.as_mut().unwrap();
         relay.add_starved([10, 0, 0, 9].into(), "busy", true);
         relay.cpu_limit = limit.map(str::to_owned);
-        let moment = Moment {
-            now: Micros(0),
-            wall: observation.wall,
-        };
-        let plan = observation.first_plan(moment.now);
-        let status = status(&observation, &plan, &Tracker::default(), None, None, moment);
-        let mut conditions = status.conditions.iter();
-        assert!(
-            conditions.any(|found| found.type_ == "RelayReady" && found.message.contains(advice))
-        );
+        let message = relay_message(&observation);
+        assert!(message.contains(advice), "{message}");
+        // Samples of earlier releases set the request in the template, which wins.
+        assert!(message.contains("spec.relay.podTemplate"), "{message}");
     }
+}
+
+#[test]
+fn an_update_that_has_not_reached_the_relays_says_where_to_look() {
+    for is_starved in [true, false] {
+        let mut relay = RelayFacts {
+            hosts: Some(RelayHosts {
+                desired: 3,
+                ready: 3,
+                updated: 0,
+                isolated: 0,
+            }),
+            ..RelayFacts::default()
+        };
+        if is_starved {
+            relay.add_starved([10, 0, 0, 9].into(), "busy", false);
+        }
+        let mut observation = forwarding();
+        observation.cluster.relay = Some(relay);
+        let message = relay_message(&observation);
+        assert!(message.contains("0 of them up to date"), "{message}");
+        assert!(message.contains("Events of DaemonSet"), "{message}");
+    }
+}
+
+fn relay_message(observation: &Observation) -> String {
+    let moment = Moment {
+        now: Micros(0),
+        wall: observation.wall,
+    };
+    let plan = observation.first_plan(moment.now);
+    let status = status(observation, &plan, &Tracker::default(), None, None, moment);
+    let mut conditions = status.conditions.into_iter();
+    let found = conditions.find(|condition| condition.type_ == "RelayReady");
+    found.unwrap().message
 }

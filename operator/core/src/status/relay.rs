@@ -58,11 +58,21 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
         .is_some();
     let stepped_aside = facts.uncovered_hosts(|absence| absence == RelayAbsence::SteppedAside);
     let isolated = hosts.isolated.saturating_sub(stepped_aside.count());
+    // A quota, a `LimitRange` or a full host can keep an update out for good, and only the `DaemonSet` says so.
+    let progress = if hosts.updated < hosts.desired {
+        format!(
+            "{summary}, {} of them up to date{effects}; if the update does not finish, see the pods \
+             and Events of DaemonSet {name}",
+            hosts.updated
+        )
+    } else {
+        format!("{summary}{effects}")
+    };
     if hosts.desired == 0 {
         let message = format!("spec.relay.podTemplate selects no host{effects}");
         (RelayReason::NoHosts, message)
     } else if !(facts.starved.is_empty() || (has_failure && hosts.ready < hosts.desired)) {
-        (RelayReason::Starved, format!("{summary}{effects}"))
+        (RelayReason::Starved, progress)
     } else if hosts.ready < hosts.desired && isolated > 0 {
         let message = format!(
             "the relays on {} of {} hosts reach no node{}{effects}",
@@ -78,10 +88,9 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
         let message = format!("{summary}; waiting for Service {name} to lead to the one on {host}");
         (RelayReason::Starting, message)
     } else if hosts.updated < hosts.desired {
-        let message = format!("{summary}, {} of them up to date{effects}", hosts.updated);
-        (RelayReason::Updating, message)
+        (RelayReason::Updating, progress)
     } else {
-        (RelayReason::Running, format!("{summary}{effects}"))
+        (RelayReason::Running, progress)
     }
 }
 
@@ -96,7 +105,9 @@ fn starvation(facts: &RelayFacts) -> String {
         ),
         None => "raise its CPU request in spec.relay.resources".to_owned(),
     };
-    let effect = format!("have a relay that gets too little CPU: {remedy}");
+    let effect = format!(
+        "have a relay that gets too little CPU: {remedy} (an amount in spec.relay.podTemplate overrides it)"
+    );
     clause(&Vec::from_iter(starved_hosts(facts)), &effect)
 }
 

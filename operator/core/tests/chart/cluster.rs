@@ -171,6 +171,10 @@ fn wrong_values_are_refused_by_name() {
             "spec.resources.limits.memory=512m",
             "spec.resources.limits.memory",
         ),
+        (
+            "spec.relay.resources.limits.memory=128m",
+            "spec.relay.resources.limits.memory",
+        ),
         ("preset=kamaji,spec.interface=Zeo", "spec.interface"),
         (
             "preset=kamaji,spec.tls.client=ServerOnly",

@@ -117,7 +117,7 @@ impl Change {
                 "formatLevel": 2,
                 "maintenance": {"wave": 1},
                 "networkPolicy": {"egress": true},
-                "relay": {"fallback": "Direct"},
+                "relay": {"fallback": "Direct", "resources": {"requests": {"cpu": "250m"}}},
                 "scrub": {"enabled": false},
                 "services": {"readOnlyFromSynchronous": true},
                 "storage": {"deletionPolicy": "Retain"},
