@@ -4,8 +4,8 @@
 use tokio::process::Command;
 
 use super::layout::{HOSTS, HostName, Ipv6Layout, Layout};
-use crate::command::{line, run, run_unchecked};
-use crate::error::{Result, ensure};
+use crate::command::{line, poll_until, run, run_unchecked};
+use crate::error::Result;
 use crate::limits::COMMAND_TIMEOUT;
 
 /// The pod bridge on each host, created by the CNI plugin.
@@ -260,15 +260,23 @@ pub async fn clear_kernel_state(layout: Layout, host: HostName) -> Result<()> {
 /// Makes the switch forget unanswered connection attempts. It tracks each for two minutes, and sends
 /// a new connection from the same source port to the same pod, whatever the Service says by then.
 pub async fn forget_unanswered_connections(layout: Layout) -> Result<()> {
-    let mut command = Command::new("ip");
-    command.args(["netns", "exec", &layout.switch(), "conntrack"]);
-    command.args(["--delete", "--proto", "tcp", "--state", "SYN_SENT"]);
-    // The exit code is 1 also if there was nothing to delete.
-    let stderr = run_unchecked(&mut command, COMMAND_TIMEOUT).await?.stderr;
-    let stderr = String::from_utf8_lossy(&stderr);
-    ensure(stderr.contains("have been deleted"), || {
-        format!("conntrack failed: {stderr}")
+    forget_connections(&layout.switch(), &["--proto", "tcp", "--state", "SYN_SENT"]).await
+}
+
+/// Deletes the conntrack entries of a network namespace that match the options in `filter`.
+pub async fn forget_connections(namespace: &str, filter: &[&str]) -> Result<()> {
+    // conntrack gives up if an entry expires while it runs, so it is repeated.
+    poll_until("conntrack to delete entries", COMMAND_TIMEOUT, async || {
+        let mut command = Command::new("ip");
+        command.args(["netns", "exec", namespace, "conntrack", "--delete"]);
+        let output = run_unchecked(command.args(filter), COMMAND_TIMEOUT).await;
+        let stderr = output.map_err(|error| error.to_string())?.stderr;
+        let stderr = String::from_utf8_lossy(&stderr);
+        // The exit code is also 1 if there was nothing to delete, so only the message shows success.
+        let is_done = stderr.contains("have been deleted");
+        is_done.then_some(()).ok_or_else(|| stderr.into_owned())
     })
+    .await
 }
 
 /// Removes what [`create`] created, even if it did not finish.

@@ -8,15 +8,14 @@ use futures::TryStreamExt as _;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::runtime::{WatchStreamExt as _, watcher};
 use serde_json::{Value, json};
-use tokio::process::Command;
 use tokio::time::sleep;
 
 use super::FaultGuard;
-use crate::cluster::Cluster;
 use crate::cluster::layout::HOSTS;
-use crate::command::{poll_until, run_unchecked};
-use crate::error::{Error, Result, ensure};
-use crate::limits::{COMMAND_TIMEOUT, NODE_READY_TIMEOUT};
+use crate::cluster::{Cluster, network};
+use crate::command::poll_until;
+use crate::error::{Error, Result};
+use crate::limits::NODE_READY_TIMEOUT;
 
 /// The time that kube-proxy needs to apply a change. A connection that is broken after that goes to
 /// another endpoint.
@@ -56,20 +55,8 @@ pub async fn forget_vanished_endpoints(
 /// Deletes each host's conntrack entries that translate a Service's address to `address`.
 async fn forget_connections_to(cluster: &Cluster, address: &str) -> Result<()> {
     for host in HOSTS {
-        let mut command = Command::new("ip");
-        command.args([
-            "netns",
-            "exec",
-            &cluster.layout.node_name(host),
-            "conntrack",
-        ]);
-        command.args(["--delete", "--reply-src", address, "--dst-nat"]);
-        // The exit code is also 1 if there was nothing to delete, so only the message shows success.
-        let stderr = run_unchecked(&mut command, COMMAND_TIMEOUT).await?.stderr;
-        let stderr = String::from_utf8_lossy(&stderr);
-        ensure(stderr.contains("have been deleted"), || {
-            format!("conntrack failed: {stderr}")
-        })?;
+        let filter = ["--reply-src", address, "--dst-nat"];
+        network::forget_connections(&cluster.layout.node_name(host), &filter).await?;
     }
     Ok(())
 }
