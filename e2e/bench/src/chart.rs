@@ -6,8 +6,8 @@ const CHART_WIDTH: f64 = 440.0;
 const MARGIN: f64 = 12.0;
 /// The height of a line of text, and of a line of dots.
 const LINE: f64 = 17.0;
-/// The number of characters that fit a line, also in a wide font.
-const LINE_CHARACTERS: usize = 54;
+/// The number of characters that fit a line, also in a wide, bold font.
+const LINE_CHARACTERS: usize = 50;
 /// The number of intervals on the axis.
 const TICKS: u32 = 5;
 /// The colors of Standby and of the other systems. Both are legible on either background.
