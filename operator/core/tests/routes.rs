@@ -491,5 +491,5 @@ fn relay_message(observation: &Observation) -> String {
     let status = status(observation, &plan, &Tracker::default(), None, None, moment);
     let mut conditions = status.conditions.into_iter();
     let found = conditions.find(|condition| condition.type_ == "RelayReady");
-    found.unwrap().message
+    found.expect("the cluster has a relay").message
 }
