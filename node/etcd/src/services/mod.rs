@@ -16,6 +16,7 @@ pub mod lock;
 pub mod maintenance;
 mod mirror;
 pub mod node;
+mod pacer;
 mod primary_calls;
 mod queue;
 mod root_password;

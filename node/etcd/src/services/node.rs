@@ -13,8 +13,8 @@ use tonic::metadata::MetadataMap;
 
 use super::forwarding::Forwarding;
 use super::guard::Guard;
+use super::pacer::Pacer;
 use super::space_probe::SpaceProbe;
-use super::tenant_quota::Pacer;
 use super::validate;
 use crate::auth::AuthOptions;
 use crate::call::Call;

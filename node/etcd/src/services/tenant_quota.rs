@@ -3,7 +3,6 @@
 //! Every node counts what the tenants store, and decides for its own clients before it proposes a
 //! write. Applying never refuses one, so the nodes need not agree.
 
-mod pacer;
 mod rule;
 
 use standby_diagnosis::text::escape;
@@ -11,12 +10,12 @@ use standby_diagnosis::usage::TenantUsage;
 use standby_interface::{Limit, Replication};
 
 use super::node::Node;
+use super::pacer;
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{PutRequest, TxnRequest};
 use crate::state::{Outcome, Stored};
 
-pub(super) use pacer::Pacer;
 use rule::Standing;
 
 /// The puts in all branches of `txn`.

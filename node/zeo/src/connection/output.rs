@@ -21,7 +21,7 @@ use standby_interface::budget::{
 };
 use standby_interface::{Limit, Stream};
 use standby_zeo_protocol::{Encoding, Oid, Tid};
-use standby_zeo_store::{Committed, Reader, StoreError};
+use standby_zeo_store::{Committed, Reader};
 use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -89,7 +89,7 @@ impl Meter {
         let Some(revision) = reader.revision(oid, tid)? else {
             return Ok(());
         };
-        StoreError::check_size(oid, revision, self.record_bytes_max)?;
+        revision.check_size(oid, self.record_bytes_max)?;
         self.add(revision.size as usize)
     }
 

@@ -5,9 +5,7 @@ use std::io;
 use standby_core::Position;
 use standby_interface::MachineError;
 use standby_store::engine::EngineError;
-use standby_zeo_protocol::Oid;
 
-use crate::index::Revision;
 use crate::part::Part;
 
 /// The error number of a bad sector.
@@ -62,20 +60,6 @@ pub enum StoreError {
 pub(crate) type Result<T> = std::result::Result<T, StoreError>;
 
 impl StoreError {
-    /// Fails with [`StoreError::TooLarge`] if the record of `revision` exceeds `bytes_max`.
-    pub fn check_size(oid: Oid, revision: Revision, bytes_max: u64) -> Result<()> {
-        let bytes = u64::from(revision.size);
-        if bytes <= bytes_max {
-            return Ok(());
-        }
-        let part = Part::revision(oid, revision.tid);
-        Err(Self::TooLarge {
-            part,
-            bytes,
-            bytes_max,
-        })
-    }
-
     /// Whether stored data is corrupt, so that only a rebuild helps.
     pub fn is_corruption(&self) -> bool {
         match self {

@@ -10,7 +10,7 @@ use standby_store::engine::{Batch, Engine, Pair};
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::decode::{Decoder, stored_len};
-use crate::error::Result;
+use crate::error::{Result, StoreError};
 use crate::frame::Record;
 use crate::limits::INDEX_BATCH;
 use crate::meta::{Meta, PackPoint};
@@ -58,6 +58,19 @@ impl Revision {
             offset,
             frame_len: stored_len(frame_len),
         }
+    }
+
+    /// Fails with [`StoreError::TooLarge`] if this revision of `oid` has more than `bytes_max` bytes.
+    pub fn check_size(self, oid: Oid, bytes_max: u64) -> Result<()> {
+        let bytes = u64::from(self.size);
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        Err(StoreError::TooLarge {
+            part: Part::revision(oid, self.tid),
+            bytes,
+            bytes_max,
+        })
     }
 }
 

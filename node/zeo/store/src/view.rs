@@ -199,7 +199,7 @@ impl Shared {
     pub fn read_record(&self, oid: Oid, mut revision: Revision) -> Result<Option<Framed<Record>>> {
         let tid = revision.tid;
         let part = Part::revision(oid, revision.tid);
-        StoreError::check_size(oid, revision, self.options.record_bytes_max)?;
+        revision.check_size(oid, self.options.record_bytes_max)?;
         for _ in 0..READ_ATTEMPTS {
             let file = || self.file_with(revision.file, revision.offset);
             let read = file().map(|file| -> Result<_> {

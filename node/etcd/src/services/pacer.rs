@@ -40,7 +40,7 @@ struct Lane {
 /// When a lane's next update may go. That update holds the lock while it waits.
 type NextTurn = Arc<tokio::sync::Mutex<Instant>>;
 
-pub(in crate::services) struct Pacer {
+pub(super) struct Pacer {
     connections: Queues<(Lane, usize)>,
     lanes: Mutex<HashMap<Lane, NextTurn>>,
     /// A permit for each byte that waiting updates may still take.
