@@ -36,9 +36,8 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
             .create(key, large_value(key))
             .await
             .expect("acknowledged");
-        // These nodes retain only 1 MiB of log for a lagging archiver, which would then have a gap.
-        archiver.catch_up(&cluster).await.expect("archived");
     }
+    archiver.catch_up(&cluster).await.expect("archived");
     let interrupted = loop {
         let after = archiver.request_base().await.expect("requested");
         let begun = archiver.wait("a base backup", |report| {
@@ -73,7 +72,7 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
         .await;
     created.expect("acknowledged");
     let report = archiver.catch_up(&cluster).await.expect("archived");
-    assert_eq!(report.restorable.len(), 1);
+    assert_eq!(report.restorable.len(), 1, "{}", archiver.log());
     bucket
         .run::<W>("verify", &[])
         .await
