@@ -2,8 +2,8 @@ apiVersion: v2
 name: standby
 description: An operator for etcd v3 and ZEO storage with a primary, a synchronous standby and read replicas.
 type: application
-version: 0.8.0
-appVersion: 0.8.0
+version: 0.9.0
+appVersion: 0.9.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
 # `cargo xtask dist` adds the images and the links, which depend on where a release is published.

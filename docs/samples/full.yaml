@@ -138,7 +138,7 @@ spec:
         podLabels:
           app: cart
   # Default: the operator's node image.
-  image: registry.example.org/standby-node:0.8.0
+  image: registry.example.org/standby-node:0.9.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
   podMetadata:

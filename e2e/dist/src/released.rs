@@ -16,7 +16,7 @@ pub const SECOND: &str = "8fe2bd9";
 /// The commit of the third release, the last that stores etcd's data in tables.
 pub const THIRD: &str = "a22bd781";
 /// The commit of the latest release.
-pub const LATEST: &str = "8d1a5671";
+pub const LATEST: &str = "93012826";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 
