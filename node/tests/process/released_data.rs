@@ -301,6 +301,28 @@ async fn the_migrated_volume_and_archive_of_8d1a5671_are_whole() -> Result<()> {
     fixture.check_with_users().await
 }
 
+#[tokio::test]
+async fn the_etcd_volume_and_archive_of_93012826_are_whole() -> Result<()> {
+    Fixture::new("93012826/etcd", Interface::Etcd)
+        .check_with_users()
+        .await
+}
+
+#[tokio::test]
+async fn the_zeo_volume_and_archive_of_93012826_are_whole() -> Result<()> {
+    let fixture = Fixture::new("93012826/zeo", Interface::Zeo);
+    fixture.check_volume_and_archive().await.map(drop)
+}
+
+#[tokio::test]
+async fn the_migrated_volume_and_archive_of_93012826_are_whole() -> Result<()> {
+    let fixture = Fixture {
+        node: FOLLOWER,
+        ..Fixture::new("93012826/migrated", Interface::Etcd)
+    };
+    fixture.check_with_users().await
+}
+
 /// A build ignores a sync mark that it cannot read, so only a loss shows that it reads this one.
 #[test]
 fn the_sync_mark_of_97086183_reveals_a_lost_newest_segment() -> Result<()> {
