@@ -2,14 +2,21 @@
 #
 #   docker build -f node/Dockerfile -t standby-node .
 
+# This stage is the same in both Dockerfiles, so the second build takes it from the cache.
 FROM rust:1.95-bookworm AS build
+# `fast` compiles sooner, for trying Standby. Its images are not for production or benchmarks.
+ARG PROFILE=release
 WORKDIR /src
 COPY . .
-# An explicit target keeps static linking away from build scripts and proc macros.
-RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
+# With an explicit target, static linking applies to the binaries but not to build scripts and proc macros.
+RUN case "$PROFILE" in release | fast) ;; *) echo "PROFILE must be release or fast, was $PROFILE" >&2; exit 1 ;; esac \
+ && target="$(rustc --print host-tuple)" \
  && RUSTFLAGS="-C target-feature=+crt-static" \
-    cargo build --locked --release --package standby-node --bin standby-node --target "$target" \
- && install -D "target/$target/release/standby-node" /out/standby-node
+    cargo build --locked --profile "$PROFILE" --target "$target" \
+      --package standby-operator --package standby-node --package standby-kubectl \
+ && cd "target/$target/$PROFILE" \
+ && install -D -t /out standby-operator standby-node kubectl-standby \
+ && rm -r /src/target
 
 FROM scratch
 COPY --from=build /out/standby-node /standby-node

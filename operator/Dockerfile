@@ -1,15 +1,26 @@
-# Builds the operator as a static binary in a scratch image. Run from the repository root:
+# The operator as a static binary in a scratch image. Build it from the repository root:
 #
 #   docker build -f operator/Dockerfile -t standby-operator .
 
+# This stage is the same in both Dockerfiles, so the second build takes it from the cache.
 FROM rust:1.95-bookworm AS build
+# `fast` compiles sooner, for trying Standby. Its images are not for production or benchmarks.
+ARG PROFILE=release
 WORKDIR /src
 COPY . .
-# With an explicit target, static linking applies to the binary but not to build scripts and proc macros.
-RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
+# With an explicit target, static linking applies to the binaries but not to build scripts and proc macros.
+RUN case "$PROFILE" in release | fast) ;; *) echo "PROFILE must be release or fast, was $PROFILE" >&2; exit 1 ;; esac \
+ && target="$(rustc --print host-tuple)" \
  && RUSTFLAGS="-C target-feature=+crt-static" \
-    cargo build --locked --release --package standby-operator --bin standby-operator --target "$target" \
- && install -D "target/$target/release/standby-operator" /out/standby-operator
+    cargo build --locked --profile "$PROFILE" --target "$target" \
+      --package standby-operator --package standby-node --package standby-kubectl \
+ && cd "target/$target/$PROFILE" \
+ && install -D -t /out standby-operator standby-node kubectl-standby \
+ && rm -r /src/target
+
+# `--target binaries --output DIR` writes the operator, the node and the kubectl plugin to a directory.
+FROM scratch AS binaries
+COPY --from=build /out /
 
 FROM scratch
 COPY --from=build /out/standby-operator /standby-operator

@@ -66,6 +66,9 @@ pub fn start(
         LogFormat::Json => lines.event_format(JsonLines).init(),
         LogFormat::Text => lines.with_ansi(std::io::stderr().is_terminal()).init(),
     }
+    if let Some(notice) = standby_stderr::BUILD_NOTICE {
+        tracing::info!("{notice}");
+    }
     Ok(())
 }
 

@@ -117,6 +117,9 @@ fn init_logging(flags: &Flags) -> anyhow::Result<()> {
         }
         LogFormat::Text => lines.init(),
     }
+    if let Some(notice) = standby_stderr::BUILD_NOTICE {
+        info!("{notice}");
+    }
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub enum Profile {
     Test,
     /// Unoptimized. For the demo; defined in `.cargo/config.toml`.
     Demo,
-    /// Compiles quickly. For the e2e tests; defined in `.cargo/config.toml`.
+    /// Compiles quickly. For the e2e tests and `install --fast`; defined in `.cargo/config.toml`.
     Fast,
     /// The profile that users run. For benchmarks and `cargo xtask images`.
     Release,

@@ -56,6 +56,10 @@ pub struct Options {
     /// directory instead of compiling them.
     #[arg(long, value_name = "DIR", value_parser = existing_file)]
     binaries: Option<PathBuf>,
+    /// Compile with less optimization, for trying Standby. The images are not for production or
+    /// benchmarks.
+    #[arg(long, conflicts_with = "binaries")]
+    fast: bool,
     /// Where to install the kubectl plugin [default: ~/.cargo/bin]
     #[arg(long, value_name = "DIR")]
     plugin_dir: Option<PathBuf>,
@@ -117,16 +121,21 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
     let dry_run = [&arguments[..], &["--dry-run=client".to_owned()]].concat();
     options.helm_upgrade(&dry_run).await?;
     step.done();
+    let profile = if options.fast {
+        Profile::Fast
+    } else {
+        Profile::Release
+    };
     if options.binaries.is_none() {
         check_registry(options, progress).await?;
         let mut names = vec![OPERATOR, NODE];
         names.extend((!options.no_plugin).then_some(PLUGIN));
-        cargo::compile(Profile::Release, images::PACKAGES, &names, progress).await?;
+        cargo::compile(profile, images::PACKAGES, &names, progress).await?;
     }
     let directory = options
         .binaries
         .clone()
-        .unwrap_or_else(|| Profile::Release.binary(""));
+        .unwrap_or_else(|| profile.binary(""));
     let registry = options.pull_registry.as_ref().unwrap_or(&options.registry);
     arguments.push("--wait".to_owned());
     for (name, key) in [(OPERATOR, "image"), (NODE, "nodeImage")] {

@@ -21,6 +21,14 @@ const WRITE_WAIT: Duration = Duration::from_millis(50);
 /// The total size of the lines that may wait.
 const QUEUE_BYTES: usize = 1 << 20;
 
+/// What a server logs at its start, unless it was compiled with the release profile's optimizations.
+pub const BUILD_NOTICE: Option<&str> = match env!("OPT_LEVEL").as_bytes() {
+    b"0" | b"1" => {
+        Some("this build is not fully optimized, and is not for production or benchmarks")
+    }
+    _ => None,
+};
+
 static STDERR: LazyLock<Arc<Queue>> = LazyLock::new(|| Queue::start(io::stderr()));
 
 /// A writer for `tracing-subscriber`. Each write must consist of whole lines. Writes never fail.
