@@ -150,7 +150,7 @@ pub fn pack_as_root(binary: &Path, path: &str, reference: &str, archive: &Path) 
     write(&image, archive)
 }
 
-/// Writes an image as an archive in the OCI layout.
+/// Writes an image as an archive in the OCI layout, which `docker load` also reads.
 fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let layer = layer(image)?;
     let layer_digest = format!("{:x}", Sha256::digest(&layer));
@@ -166,6 +166,12 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer_digest}")]},
     });
     let config = config.to_string().into_bytes();
+    // Docker's classic image store reads only this file, and every other program only the index.
+    let docker_manifest = json!([{
+        "Config": blob_path(&config),
+        "RepoTags": [image.name],
+        "Layers": [blob_path(&layer)],
+    }]);
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST_TYPE,
@@ -192,8 +198,9 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     };
     add("oci-layout", br#"{"imageLayoutVersion":"1.0.0"}"#)?;
     add("index.json", index.to_string().as_bytes())?;
+    add("manifest.json", docker_manifest.to_string().as_bytes())?;
     for blob in [&manifest, &config, &layer] {
-        add(&format!("blobs/sha256/{:x}", Sha256::digest(blob)), blob)?;
+        add(&blob_path(blob), blob)?;
     }
     files
         .into_inner()
@@ -253,6 +260,10 @@ pub(crate) fn append<W: Write>(
     header.set_gid(0);
     header.set_cksum();
     files.append_data(&mut header, name, bytes)
+}
+
+fn blob_path(bytes: &[u8]) -> String {
+    format!("blobs/sha256/{:x}", Sha256::digest(bytes))
 }
 
 fn described(media_type: &str, bytes: &[u8]) -> Value {

@@ -86,6 +86,25 @@ fn each_architecture_gets_its_images_and_its_plugin() {
 }
 
 #[test]
+fn dockers_classic_store_finds_the_image_in_an_archive() {
+    let scratch = tempfile::tempdir().unwrap();
+    let options = options(scratch.path());
+    let platforms = binaries::read(&[directory_of(scratch.path(), X86_64)]).unwrap();
+    let archives = write_images(&options, &platforms[0]).unwrap();
+    let files = unpack(std::fs::File::open(&archives[1]).unwrap());
+
+    let manifest: Value = serde_json::from_slice(&files["manifest.json"]).unwrap();
+    let image = &manifest[0];
+    let file = |name: &Value| files[name.as_str().unwrap()].as_slice();
+    let tag = format!("{}:{VERSION}", options.image(NODE));
+    assert_eq!(image["RepoTags"][0], tag);
+    let config: Value = serde_json::from_slice(file(&image["Config"])).unwrap();
+    assert_eq!(config["config"]["Entrypoint"][0], "/standby-node");
+    let layer = unpack(file(&image["Layers"][0]));
+    assert_eq!(layer[NODE], elf(X86_64, PT_LOAD));
+}
+
+#[test]
 fn unusable_binaries_are_refused_by_name() {
     let scratch = tempfile::tempdir().unwrap();
     let directory = directory_of(scratch.path(), X86_64);
