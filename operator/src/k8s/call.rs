@@ -42,7 +42,7 @@ pub enum ApiError {
         after: Duration,
     },
     /// The API server returned an error, or the connection failed.
-    #[error("{what}: {source}")]
+    #[error("{what}: {}", describe(.source))]
     Kube {
         /// The operation that was attempted.
         what: String,
@@ -259,6 +259,14 @@ where
 
 /// A server error may follow a write that etcd still commits, so its outcome is unknown. The exception
 /// is a failed admission webhook, which runs before anything is stored.
+/// The text of an error. kube's own text for a response also has a dump of the whole `Status`.
+pub fn describe(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) => status.to_string(),
+        other => other.to_string(),
+    }
+}
+
 fn is_rejection(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code < 500 || status.message.contains("webhook"))
 }

@@ -153,7 +153,12 @@ impl Candidate {
                 }
             }
             Err(error) => {
-                warn!(%error, "failed to write the leader election lease");
+                // Replicas that start together, or that see a release, race for the lease.
+                if first && error.is_conflict() {
+                    info!("the leader election lease was written since this replica read it");
+                } else {
+                    warn!(%error, "failed to write the leader election lease");
+                }
                 if !error.is_conflict() {
                     self.readiness.wait(TOPIC, error.to_string());
                 }

@@ -25,6 +25,7 @@ use super::parsed::{Parsed, without_unreadable};
 use super::prune::Prune;
 use super::stores::Scoped;
 use super::synced::SyncTracker;
+use crate::k8s::call::describe;
 use crate::k8s::host::{cordoned, host_ready};
 use crate::key::Key;
 use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
@@ -103,6 +104,17 @@ fn is_overloaded(error: &watcher::Error) -> bool {
 fn is_forbidden(error: &watcher::Error) -> bool {
     matches!(error, watcher::Error::InitialListFailed(kube::Error::Api(status))
         if status.is_forbidden())
+}
+
+/// The text of an error for the log.
+fn cause(error: &watcher::Error) -> String {
+    match error {
+        watcher::Error::InitialListFailed(error) => format!("list: {}", describe(error)),
+        watcher::Error::WatchStartFailed(error) | watcher::Error::WatchFailed(error) => {
+            format!("watch: {}", describe(error))
+        }
+        other => other.to_string(),
+    }
 }
 
 /// Each host's last scheduling hash, and the list in which it was last seen.
@@ -238,6 +250,7 @@ impl Watch<'_> {
                         if is_forbidden(error) {
                             sync.forbidden();
                         }
+                        let error = cause(error);
                         warn!(kind = %K::kind(&()), %error, "watch failed; retrying");
                         None
                     }

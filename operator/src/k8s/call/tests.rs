@@ -100,3 +100,14 @@ async fn a_throttled_attempt_does_not_end_one_that_is_being_served() {
         .await
         .unwrap();
 }
+
+#[test]
+fn a_refusal_is_described_without_a_debug_dump() {
+    let status = kube::core::Status::failure("leases \"a\" already exists", "AlreadyExists");
+    let error = ApiError::Kube {
+        what: "create the lease".into(),
+        source: Box::new(kube::Error::Api(status.with_code(409).boxed())),
+    };
+    let expected = "create the lease: leases \"a\" already exists: AlreadyExists";
+    assert_eq!(error.to_string(), expected);
+}
