@@ -62,12 +62,20 @@ pub enum Loss {
     },
 }
 
+/// Phi soon grows to infinity, and its value says nothing more far beyond every threshold.
+const PHI_SHOWN_MAX: f64 = 100.0;
+
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused => f.write_str("connection refused"),
             Self::Silent { silence, phi } => {
-                write!(f, "silent for {} ms (phi {phi:.1})", silence.as_millis())
+                write!(f, "silent for {} ms ", silence.as_millis())?;
+                if *phi > PHI_SHOWN_MAX {
+                    write!(f, "(phi above {PHI_SHOWN_MAX})")
+                } else {
+                    write!(f, "(phi {phi:.1})")
+                }
             }
         }
     }

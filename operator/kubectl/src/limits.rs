@@ -96,6 +96,9 @@ pub const SELFTEST_PAUSE_WARNING_MS: u64 = 5_000;
 pub const SELFTEST_DISK_WARNING_MS: u64 = 10;
 /// The one from which it fails.
 pub const SELFTEST_DISK_FAILURE_MS: u64 = 50;
+/// The median duration of a replicated write from which the self-test warns. A passing disk and a
+/// round trip between zones take far less.
+pub const SELFTEST_LATENCY_WARNING_MS: u64 = 50;
 /// Maximum size of an agent's output, of which each answer takes a short line.
 pub const SELFTEST_OUTPUT_BYTES: u64 = 1 << 20;
 /// For how long `rewind` looks for other clients of its keys. Kubernetes' leaders write every 2 s.

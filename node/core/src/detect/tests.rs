@@ -73,3 +73,14 @@ fn gap_before_reconnect_is_not_sampled() {
     detector.record_arrival(later, true);
     assert_eq!(lost_after_ms(&detector, later), SILENCE_MIN_MS);
 }
+
+#[test]
+fn a_long_silence_is_described_without_its_phi() {
+    let silence = Micros::from_millis(19_766);
+    let described = |phi| Loss::Silent { silence, phi }.to_string();
+    assert_eq!(described(8.04), "silent for 19766 ms (phi 8.0)");
+    // A node's report caps phi at a million.
+    for phi in [1e6, f64::INFINITY] {
+        assert_eq!(described(phi), "silent for 19766 ms (phi above 100)");
+    }
+}

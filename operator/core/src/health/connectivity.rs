@@ -2,6 +2,7 @@
 
 use crate::model::{LinkState, NodeFacts, Observation, Peer, PrimaryLink, Stream};
 use standby_core::View;
+use standby_core::detect::Loss;
 
 /// Whether the primary's connection to `peer` is healthy enough to wait for it. The thresholds are
 /// those of every other stream, except that phi is ignored during a resync, when a follower answers
@@ -76,8 +77,8 @@ pub(super) fn describe_link(link: &PrimaryLink) -> String {
     match link.state {
         LinkState::Up => "reaches it".into(),
         LinkState::Silent => {
-            let silent_ms = link.silent.as_millis();
-            format!("silent for {silent_ms} ms (phi {:.1})", link.phi)
+            let (silence, phi) = (link.silent, link.phi);
+            Loss::Silent { silence, phi }.to_string()
         }
         LinkState::Refused => "connection refused".into(),
         LinkState::NotPrimary => "it replies that it is not primary".into(),

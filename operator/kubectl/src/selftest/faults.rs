@@ -16,14 +16,16 @@ use super::report::{Check, Finding, Step};
 use super::routes::allow_egress;
 use super::scratch::{CHECK_OPERATOR, Scratch, retry};
 use crate::limits::{
-    SELFTEST_DISK_FAILURE_MS, SELFTEST_DISK_WARNING_MS, SELFTEST_PAUSE_WARNING_MS,
-    SELFTEST_STEP_MS, SELFTEST_WRITES, ms,
+    SELFTEST_DISK_FAILURE_MS, SELFTEST_DISK_WARNING_MS, SELFTEST_LATENCY_WARNING_MS,
+    SELFTEST_PAUSE_WARNING_MS, SELFTEST_STEP_MS, SELFTEST_WRITES, ms,
 };
 
 const CHECK_POD: &str =
     "let the scratch cluster's pods keep their environment and shareProcessNamespace";
 const CHECK_FAILOVER: &str =
     "look for slow API calls in the operator's log, and give every client a relay";
+const CHECK_LATENCY: &str =
+    "look for hosts that are short of CPU, for slow volumes, and for slow links between the hosts";
 
 #[derive(Clone, Copy)]
 pub(super) enum Fault {
@@ -103,10 +105,19 @@ pub(super) async fn start_load(scratch: &Scratch<'_>, writers: &mut [&mut Client
     let median = measure(writers, &allow_egress(names::LABEL_CLUSTER))
         .await?
         .median;
-    Ok(Finding::passed(format!(
+    Ok(latency_finding(median))
+}
+
+fn latency_finding(median: Duration) -> Finding {
+    let message = format!(
         "a replicated write takes {} from the slowest client",
         milliseconds(median)
-    )))
+    );
+    if median >= ms(SELFTEST_LATENCY_WARNING_MS) {
+        Finding::warning(message, CHECK_LATENCY)
+    } else {
+        Finding::passed(message)
+    }
 }
 
 pub(super) async fn inject(
@@ -198,3 +209,6 @@ pub(super) async fn read_back(writers: &mut [&mut Client]) -> Step {
         )),
     }
 }
+
+#[cfg(test)]
+mod tests;

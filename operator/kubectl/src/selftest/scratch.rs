@@ -135,7 +135,7 @@ impl<'a> Scratch<'a> {
         let message = format!("3 nodes are ready after {} s", began.elapsed().as_secs());
         Ok(match condition(&status, names::CONDITION_SAFE) {
             Some(safe) if safe.reason == "SingleHost" => Finding::warning(
-                format!("{message}, but {}", safe.message),
+                format!("{message}, but the primary and its standby share a host"),
                 "give real clusters three hosts",
             ),
             _ => Finding::passed(message),
