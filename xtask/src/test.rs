@@ -117,6 +117,8 @@ pub fn run(options: &Options) -> Result<()> {
         Needs::Cluster
     })?;
     prometheus::prepare()?;
+    // If it cannot be had, that should show now and not after the build.
+    standby_venv::python_for_zeo_5()?;
     lints(&mut jobs, options)?;
     let mut binaries = binaries::build(options.cargo_test())?;
     let scenarios = binaries

@@ -39,7 +39,12 @@ impl Venv {
     /// Returns the environment for `requirements`, the text of a requirements file, and creates it
     /// if it is not cached. Blocks while another process creates the same one.
     pub fn get(name: &str, requirements: &str) -> io::Result<Self> {
-        Self::get_in(&cache_directory().join("venvs"), name, requirements)
+        Self::get_with(Path::new("python3"), name, requirements)
+    }
+
+    /// Like [`Venv::get`], with the interpreter `python` instead of the machine's `python3`.
+    pub fn get_with(python: &Path, name: &str, requirements: &str) -> io::Result<Self> {
+        Self::get_in(&cache_directory().join("venvs"), python, name, requirements)
     }
 
     /// The environment with ZEO 6.2, ZODB 6.4, msgpack and the dependencies of their test suites.
@@ -66,42 +71,33 @@ impl Venv {
         Self::get("relstorage-uvloop", requirements)
     }
 
-    fn get_in(cache: &Path, name: &str, requirements: &str) -> io::Result<Self> {
+    fn get_in(cache: &Path, python: &Path, name: &str, requirements: &str) -> io::Result<Self> {
         check_pinned(requirements)?;
-        let interpreter =
-            run(Command::new("python3")
-                .args(["-c", "import sys; print(sys.base_prefix, sys.version)"]))?;
+        let identify = "import sys; print(sys.base_prefix, sys.version)";
+        let interpreter = run(Command::new(python).args(["-c", identify])).map_err(|error| {
+            let advice = "install Python 3 with its venv module (Debian: python3-venv)";
+            io::Error::new(error.kind(), format!("{error}; {advice}"))
+        })?;
         let mut hasher = DefaultHasher::new();
         (interpreter, requirements).hash(&mut hasher);
-        let key = format!("{name}-{:016x}", hasher.finish());
         let venv = Self {
-            directory: cache.join(&key),
+            directory: cache.join(format!("{name}-{:016x}", hasher.finish())),
         };
-        fs::create_dir_all(cache)?;
-        // A virtual environment contains its own path, so it cannot be built elsewhere and renamed.
-        let lock = File::create(cache.join(format!("{key}.lock")))?;
-        lock.lock()?;
-        if !venv.directory.join(INSTALLED).exists() {
-            eprintln!(
-                "installing Python packages into {} ...",
-                venv.directory.display()
-            );
-            venv.install(requirements)?;
-        }
+        install_once(&venv.directory, || venv.install(python, requirements))?;
         Ok(venv)
     }
 
-    fn install(&self, requirements: &str) -> io::Result<()> {
-        run(Command::new("python3")
-            .args(["-m", "venv", "--clear"])
+    fn install(&self, python: &Path, requirements: &str) -> io::Result<()> {
+        run(Command::new(python)
+            .args(["-m", "venv"])
             .arg(&self.directory))?;
         let file = self.directory.join("requirements.txt");
         fs::write(&file, requirements)?;
         run(Command::new(self.bin("python"))
             .args(["-m", "pip", "install", "--quiet", "--no-input"])
             .args(["--disable-pip-version-check", "--requirement"])
-            .arg(file))?;
-        fs::write(self.directory.join(INSTALLED), "")
+            .arg(file))
+        .map(drop)
     }
 
     /// The path of an installed program, such as `python` or `runzeo`.
@@ -115,6 +111,49 @@ impl Venv {
         command.env("PYTHONDONTWRITEBYTECODE", "1");
         command
     }
+}
+
+/// An interpreter no newer than Python 3.11, which is the last that ZEO 5 supports: the machine's own,
+/// or else one that `micromamba` installs into the cache.
+pub fn python_for_zeo_5() -> io::Result<PathBuf> {
+    let is_suitable = |program: &&str| {
+        let check = "import ensurepip, sys; sys.exit(sys.version_info >= (3, 12))";
+        run(Command::new(program).args(["-c", check])).is_ok()
+    };
+    if let Some(program) = ["python3", "python3.11"].into_iter().find(is_suitable) {
+        return Ok(program.into());
+    }
+    let prefix = cache_directory().join("python-3.11");
+    install_once(&prefix, || {
+        let mut create = Command::new("micromamba");
+        create
+            .args(["create", "--yes", "--override-channels"])
+            .args(["--channel=conda-forge", "python=3.11", "--prefix"])
+            .arg(&prefix);
+        run(&mut create).map(drop).map_err(|error| {
+            let needs = "ZEO 5's clients do not run on Python 3.12 or later, so their tests need \
+                         `python3.11` with its venv module, or `micromamba`, in PATH";
+            io::Error::new(error.kind(), format!("{needs}: {error}"))
+        })
+    })?;
+    Ok(prefix.join("bin/python3"))
+}
+
+/// Lets `install` create `directory`, unless an earlier call has completed. An environment contains
+/// its own path, so it cannot be built elsewhere and renamed.
+fn install_once(directory: &Path, install: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fs::create_dir_all(directory.parent().expect("it is in the cache"))?;
+    let lock = File::create(directory.with_added_extension("lock"))?;
+    lock.lock()?;
+    if directory.join(INSTALLED).exists() {
+        return Ok(());
+    }
+    eprintln!("installing {} ...", directory.display());
+    if directory.exists() {
+        fs::remove_dir_all(directory)?;
+    }
+    install()?;
+    fs::write(directory.join(INSTALLED), "")
 }
 
 /// An unpinned requirement would make the cached environment differ from a fresh one.
@@ -133,11 +172,8 @@ fn check_pinned(requirements: &str) -> io::Result<()> {
 
 fn run(command: &mut Command) -> io::Result<Vec<u8>> {
     let output = command.stdin(Stdio::null()).output().map_err(|error| {
-        let advice = "install Python 3 with its venv module (Debian: python3-venv)";
-        io::Error::new(
-            error.kind(),
-            format!("cannot start {command:?}: {error}; {advice}"),
-        )
+        let program = command.get_program().display();
+        io::Error::new(error.kind(), format!("cannot start {program}: {error}"))
     })?;
     if output.status.success() {
         return Ok(output.stdout);

@@ -14,7 +14,7 @@ fn requirements_must_be_pinned() {
 fn concurrent_callers_share_one_installation() {
     let cache = tempfile::tempdir().unwrap();
     let get = || {
-        let venv = Venv::get_in(cache.path(), "empty", "# nothing\n").unwrap();
+        let venv = Venv::get_in(cache.path(), "python3".as_ref(), "empty", "# nothing\n").unwrap();
         let marker = std::fs::metadata(venv.directory.join(INSTALLED)).unwrap();
         (marker.modified().unwrap(), venv)
     };

@@ -37,11 +37,16 @@ pub fn zeo_6_2() -> Venv {
 }
 
 pub fn zeo_5_4() -> Venv {
-    Venv::get("zeo-5.4", include_str!("../../requirements/zeo-5.4.txt")).expect("install ZEO 5.4")
+    zeo_5("zeo-5.4", include_str!("../../requirements/zeo-5.4.txt"))
 }
 
 pub fn zeo_5_2() -> Venv {
-    Venv::get("zeo-5.2", include_str!("../../requirements/zeo-5.2.txt")).expect("install ZEO 5.2")
+    zeo_5("zeo-5.2", include_str!("../../requirements/zeo-5.2.txt"))
+}
+
+fn zeo_5(name: &str, requirements: &str) -> Venv {
+    let python = standby_venv::python_for_zeo_5().expect("find Python 3.11");
+    Venv::get_with(&python, name, requirements).expect("install ZEO 5")
 }
 
 /// A command that runs a package of `python/`.
