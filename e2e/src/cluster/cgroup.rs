@@ -73,11 +73,13 @@ pub fn create(name: &str) -> Result<Vec<PathBuf>> {
 /// Moves a process into the cgroup `name`, and limits its memory, including the page cache.
 pub fn limit_memory(name: &str, process: u32, bytes: u64) -> Result<()> {
     create(name)?;
-    let (hierarchy, limit) = if is_unified() {
-        ("", "memory.max")
+    let (hierarchy, limit, swap) = if is_unified() {
+        ("", "memory.max", "memory.swap.max")
     } else {
-        ("memory", "memory.limit_in_bytes")
+        ("memory", "memory.limit_in_bytes", "memory.swappiness")
     };
+    // Pods do not swap. The file is missing if the kernel cannot.
+    let _ = std::fs::write(Path::new(ROOT).join(hierarchy).join(name).join(swap), "0");
     for (file, value) in [(limit, bytes), ("cgroup.procs", process.into())] {
         let file = Path::new(ROOT).join(hierarchy).join(name).join(file);
         std::fs::write(&file, value.to_string()).map_err(Error::file("write", &file))?;

@@ -23,7 +23,15 @@ impl Cgroup {
 
     /// A cgroup whose processes are killed beyond `bytes` of memory.
     pub fn with_memory(bytes: u64) -> Result<Self> {
-        Self::create("memory", ["memory.limit_in_bytes", "memory.max"], bytes)
+        let group = Self::create("memory", ["memory.limit_in_bytes", "memory.max"], bytes)?;
+        // On a machine with swap, they would only be swapped out. Each version has one of these files,
+        // unless the kernel cannot swap.
+        for file in ["memory.swappiness", "memory.swap.max"] {
+            if group.directory.join(file).exists() {
+                group.write(file, 0)?;
+            }
+        }
+        Ok(group)
     }
 
     /// Creates a cgroup, and writes `limit` to the file `v1` or `v2`, depending on the host's version.
@@ -31,6 +39,11 @@ impl Cgroup {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let root = Path::new(ROOT);
         let (parent, file) = if root.join("cgroup.controllers").exists() {
+            // systemd enables only the controllers that its units use. Without root, the next step fails.
+            let _ = fs::write(
+                root.join("cgroup.subtree_control"),
+                format!("+{controller}"),
+            );
             (root.to_owned(), v2)
         } else {
             (root.join(controller), v1)
