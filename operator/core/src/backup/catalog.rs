@@ -8,7 +8,7 @@ use standby_core::Micros;
 
 use super::limits::REPORT_AGE_MAX_MS;
 use super::{Inputs, Pass};
-use crate::model::{ArchiveReport, ArchivedBase, Catalog};
+use crate::model::{ArchiveReport, ArchivedBase, ArchivedRange, Catalog};
 use crate::status::fields::{saturating_i64, truncate};
 
 /// The schema's maximum length of a base backup's name.
@@ -46,7 +46,8 @@ impl Pass<'_> {
         if known_base.as_ref().is_some_and(|known| !is_listed(known)) {
             (status.verification, status.last_verified) = (None, None);
         }
-        let ranges = catalog.ranges.iter().rev().take(BACKUP_ROWS_MAX);
+        let ranges = settled_ranges(catalog, &status.restorable).iter().rev();
+        let ranges = ranges.take(BACKUP_ROWS_MAX);
         let ranges = ranges.map(|range| RestorableRange {
             history: saturating_i64(range.history),
             from: MicroTime(range.from),
@@ -75,6 +76,23 @@ impl Pass<'_> {
         }
         status
     }
+}
+
+/// The catalog's ranges, without the newest ones that the log may still join to their predecessor.
+///
+/// The log is uploaded once per `archiveInterval`, so a new base backup is often ahead of it, and forms
+/// a range of its own. The log arrives in order, so only a range that it has extended proves a gap. An
+/// idle archiver extends its range too. A range that is `listed` already stays.
+fn settled_ranges<'a>(catalog: &'a Catalog, listed: &[RestorableRange]) -> &'a [ArchivedRange] {
+    let mut ranges = &catalog.ranges[..];
+    while let [.., previous, newest] = ranges
+        && previous.history == newest.history
+        && catalog.bases.iter().any(|base| base.time == newest.until)
+        && listed.iter().all(|row| row.from.0 != newest.from)
+    {
+        ranges = &ranges[..ranges.len() - 1];
+    }
+    ranges
 }
 
 fn base_row(base: &ArchivedBase, interface: Interface) -> BaseBackup {

@@ -7,7 +7,7 @@ use standby_api::v1alpha1::reasons::EventReason;
 use standby_api::v1alpha1::{OrderOutcome, StandbyClusterStatus};
 use standby_core::Index;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::ArchivedRange;
+use standby_operator_core::model::{ArchivedBase, ArchivedRange};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::status::differs;
 
@@ -121,12 +121,77 @@ fn gap_is_reported_once_and_a_new_history_is_none() {
         let mut world = World::archiving(false);
         world.catalog().ranges.push(ArchivedRange {
             history,
-            ..ArchivedRange::default()
+            from: time("2026-12-01T09:00:00Z"),
+            until: time("2026-12-01T09:00:10Z"),
         });
         world.pass();
         assert_eq!(world.events(), events);
         world.pass();
         assert_eq!(world.events(), []);
+    }
+}
+
+impl World {
+    /// Completes a base backup that the log has not reached. It begins a range if the cluster
+    /// `has_changed` since the last one ended.
+    fn complete_base(&mut self, has_changed: bool) {
+        self.pass_after(1);
+        let time = self.moment.wall;
+        let catalog = self.catalog();
+        catalog.bases.push(ArchivedBase {
+            name: time.to_string(),
+            time,
+            ..ArchivedBase::default()
+        });
+        if has_changed {
+            catalog.ranges.push(ArchivedRange {
+                from: time,
+                ..ArchivedRange::default()
+            });
+        }
+        catalog.ranges.last_mut().expect("a range").until = time;
+        self.pass();
+    }
+
+    /// Extends the newest range to the present.
+    fn upload_log(&mut self) {
+        self.pass_after(1);
+        self.catalog().ranges.last_mut().expect("a range").until = self.moment.wall;
+        self.pass();
+    }
+
+    /// What `standby_operator_backup_gaps` reports.
+    fn gaps(&self) -> usize {
+        self.status.backup.as_ref().expect("a status").gaps()
+    }
+}
+
+#[test]
+fn base_backups_that_are_ahead_of_the_log_are_no_gap() {
+    let mut world = World::archiving(false);
+    world.upload_log();
+    for has_changed in [true, false, true] {
+        world.complete_base(has_changed);
+        assert_eq!(world.events(), [EventReason::BackupCompleted]);
+        assert_eq!(world.gaps(), 0);
+        world.change_leader();
+    }
+    world.catalog().ranges.truncate(1);
+    world.upload_log();
+    assert_eq!((world.events(), world.gaps()), (vec![], 0));
+}
+
+#[test]
+fn gap_is_reported_once_the_log_continues_after_it_and_stays_through_later_base_backups() {
+    let mut world = World::archiving(false);
+    world.complete_base(true);
+    world.upload_log();
+    assert_eq!(world.events(), [EventReason::ArchiveGap]);
+    for has_changed in [false, true] {
+        world.change_leader();
+        world.complete_base(has_changed);
+        assert_eq!(world.events(), [EventReason::BackupCompleted]);
+        assert_eq!(world.gaps(), 1);
     }
 }
 
