@@ -2,6 +2,7 @@
 
 mod degraded;
 mod loss;
+mod messages;
 mod outage;
 mod refusals;
 mod resync;

@@ -218,10 +218,14 @@ fn available(observation: &Observation, plan: &Plan) -> State {
             | Phase::FailoverBlocked
             | Phase::AwaitingManualFailover
     );
+    let name = &view.primary.name;
+    if !primary.serving && matches!(plan.phase, Phase::Healthy | Phase::Alone) {
+        let message = format!("{name} does not accept writes yet: {}", plan.why);
+        return Status::False.because(Reason::from(plan.phase), message);
+    }
     if primary_is_down || !primary.serving {
         return Status::False.because_of_phase(plan);
     }
-    let name = &view.primary.name;
     if disk::is_hung(observation, primary) {
         let message = format!("writes wait: the disk of {name} is hung");
         return Status::False.because(Reason::DiskHung, message);
@@ -293,7 +297,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
         && successors.iter().all(shares_host)
     {
         let message = format!(
-            "{names} could take over from {primary}, but host {host} holds every complete copy"
+            "host {host} holds every complete copy, although {names} could take over from {primary}"
         );
         return Status::False.because(Reason::SingleHost, message);
     }
@@ -302,7 +306,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
     let shortfall = shortfall.unwrap_or_default();
     let message = format!("{names} {have} every acknowledged write{shortfall}");
     match single_zone(observation, view) {
-        Some(risk) => Status::True.because(HealthReason::SingleZone, format!("{message}; {risk}")),
+        Some(risk) => Status::True.because(HealthReason::SingleZone, format!("{risk}; {message}")),
         None => Status::True.because(Reason::CanFailOver, message),
     }
 }
@@ -356,7 +360,7 @@ fn ready(
             format!("{shortfall}; {message}"),
         )
     } else if healthy < wanted {
-        Status::False.because(Reason::NodesNotHealthy, message)
+        Status::False.because(Reason::NodesNotHealthy, format!("only {message}"))
     } else {
         Status::True.because(Reason::ClusterIsReady, message)
     }
@@ -372,7 +376,7 @@ fn replica_ready(own: &GroupPlan, serving: usize) -> State {
         .find(|member| !member.serving)
     {
         Some(member) => {
-            let message = format!("{message}; {}: {}", member.name, member.why);
+            let message = format!("{}: {}; {message}", member.name, member.why);
             Status::False.because(Reason::NodesNotHealthy, message)
         }
         None => Status::True.because(Reason::ServesReads, message),
@@ -432,7 +436,7 @@ fn stalled(inputs: Inputs<'_>) -> State {
                 "every possible standby refuses the primary",
             ),
         };
-        let message = format!("{}; {problem}: see .status.options", plan.why);
+        let message = format!("{problem}: see .status.options; {}", plan.why);
         return Status::True.because(reason, message);
     }
     let adopting_for = inputs.tracker.timers.adopting.elapsed(inputs.moment.now);

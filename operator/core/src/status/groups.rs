@@ -1,5 +1,7 @@
 //! `status.replicaGroups` and the `GroupsInSync` condition.
 
+use std::cmp::Reverse;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
@@ -69,10 +71,11 @@ fn node_row(inputs: Inputs<'_>, member: &Member) -> GroupNodeStatus {
     }
 }
 
-/// `GroupsInSync`, if the cluster has groups. Its reason is that of the worst one.
+/// `GroupsInSync`, if the cluster has groups. Its reason is that of the worst one, which comes first.
 pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
-    let groups = listed(inputs);
-    let worst = groups.iter().map(|group| group.state).max()?;
+    let mut groups = listed(inputs);
+    groups.sort_by_key(|group| Reverse(group.state));
+    let worst = groups.first()?.state;
     let kind = names::CONDITION_GROUPS_IN_SYNC;
     if let Some(refusal) = inputs.tracker.refusals.of_groups() {
         let reason = ConditionReason::ObjectRefused.as_str();

@@ -82,15 +82,16 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
 /// `SlowNodes`, while there is one.
 pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
     let slow = &inputs.plan.slow_nodes;
-    let reason = if slow
+    let (awaited, others): (Vec<_>, Vec<_>) = slow
         .iter()
-        .any(|node| inputs.observation.view_needs(&node.name))
-    {
-        HealthReason::WritesDelayed
-    } else {
+        .partition(|node| inputs.observation.view_needs(&node.name));
+    let reason = if awaited.is_empty() {
         HealthReason::ReplicaSlow
+    } else {
+        HealthReason::WritesDelayed
     };
-    let parts: Vec<String> = slow.iter().map(ToString::to_string).collect();
+    let nodes = awaited.iter().chain(&others);
+    let parts: Vec<String> = nodes.map(ToString::to_string).collect();
     let kind = names::CONDITION_SLOW_NODES;
     let message = parts.join("; ");
     (!slow.is_empty()).then(|| build_condition(inputs, kind, "True", reason.as_str(), &message))

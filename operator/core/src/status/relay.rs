@@ -51,7 +51,8 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
         "{} of {} selected hosts have a ready relay",
         hosts.ready, hosts.desired
     );
-    let effects = effects_on_clients(inputs, facts) + &starvation(facts);
+    let effects = effects_on_clients(inputs, facts);
+    let starvation = starvation(facts);
     let has_failure = facts
         .uncovered_hosts(RelayAbsence::is_fault)
         .next()
@@ -59,56 +60,65 @@ fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
     let stepped_aside = facts.uncovered_hosts(|absence| absence == RelayAbsence::SteppedAside);
     let isolated = hosts.isolated.saturating_sub(stepped_aside.count());
     // A quota, a `LimitRange` or a full host can keep an update out for good, and only the `DaemonSet` says so.
-    let progress = if hosts.updated < hosts.desired {
+    let update = (hosts.updated < hosts.desired).then(|| {
         format!(
-            "{summary}, {} of them up to date{effects}; if the update does not finish, see the pods \
-             and Events of DaemonSet {name}",
+            "the relays are being updated, with {} of them up to date; if the update does not finish, \
+             see the pods and Events of DaemonSet {name}",
             hosts.updated
         )
-    } else {
-        format!("{summary}{effects}")
-    };
-    if hosts.desired == 0 {
-        let message = format!("spec.relay.podTemplate selects no host{effects}");
-        (RelayReason::NoHosts, message)
-    } else if !(facts.starved.is_empty() || (has_failure && hosts.ready < hosts.desired)) {
-        (RelayReason::Starved, progress)
+    });
+    let (reason, parts) = if hosts.desired == 0 {
+        let cause = "spec.relay.podTemplate selects no host".to_owned();
+        (RelayReason::NoHosts, vec![Some(cause), effects, starvation])
+    } else if starvation.is_some() && !(has_failure && hosts.ready < hosts.desired) {
+        let parts = vec![starvation, effects, Some(summary), update];
+        (RelayReason::Starved, parts)
     } else if hosts.ready < hosts.desired && isolated > 0 {
-        let message = format!(
-            "the relays on {} of {} hosts reach no node{}{effects}",
+        let cause = format!(
+            "the relays on {} of {} hosts reach no node{}",
             isolated,
             hosts.desired,
             isolation_advice(inputs.observation)
         );
-        (RelayReason::NodesUnreachable, message)
+        let parts = vec![Some(cause), effects, starvation];
+        (RelayReason::NodesUnreachable, parts)
     } else if hosts.ready < hosts.desired {
-        let message = format!("{summary}{effects}; see the pods and Events of DaemonSet {name}");
-        (RelayReason::HostsNotReady, message)
+        let cause = format!("only {summary}");
+        let advice = format!("see the pods and Events of DaemonSet {name}");
+        let parts = vec![Some(cause), effects, starvation, Some(advice)];
+        (RelayReason::HostsNotReady, parts)
     } else if let Some(host) = still_bypassed(inputs, facts) {
-        let message = format!("{summary}; waiting for Service {name} to lead to the one on {host}");
-        (RelayReason::Starting, message)
-    } else if hosts.updated < hosts.desired {
-        (RelayReason::Updating, progress)
+        let cause = format!("waiting for Service {name} to lead to the relay on {host}");
+        (RelayReason::Starting, vec![Some(cause), Some(summary)])
+    } else if update.is_some() {
+        (RelayReason::Updating, vec![update, Some(summary), effects])
     } else {
-        (RelayReason::Running, progress)
-    }
+        (RelayReason::Running, vec![Some(summary), effects])
+    };
+    (reason, join(parts).unwrap_or_default())
+}
+
+fn join(parts: impl IntoIterator<Item = Option<String>>) -> Option<String> {
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 fn starved_hosts(facts: &RelayFacts) -> BTreeSet<&str> {
     facts.starved.values().map(String::as_str).collect()
 }
 
-fn starvation(facts: &RelayFacts) -> String {
+fn starvation(facts: &RelayFacts) -> Option<String> {
     let remedy = match &facts.cpu_limit {
         Some(limit) => format!(
             "raise its CPU limit of {limit} in spec.relay.resources, and its request too if the host is busy"
         ),
         None => "raise its CPU request in spec.relay.resources".to_owned(),
     };
-    let effect = format!(
-        "have a relay that gets too little CPU: {remedy} (an amount in spec.relay.podTemplate overrides it)"
-    );
-    clause(&Vec::from_iter(starved_hosts(facts)), &effect)
+    let hosts = host_list(&Vec::from_iter(starved_hosts(facts)))?;
+    Some(format!(
+        "clients on {hosts} have a relay that gets too little CPU: {remedy} (an amount in \
+         spec.relay.podTemplate overrides it)"
+    ))
 }
 
 /// A host whose relay is ready, but may not get all of its new connections yet.
@@ -136,8 +146,8 @@ pub(super) fn hosts_without_relay(observation: &Observation) -> Vec<String> {
         .collect()
 }
 
-/// Names the hosts without a ready relay, by what their clients get. Each clause starts with `; `.
-fn effects_on_clients(inputs: Inputs<'_>, facts: &RelayFacts) -> String {
+/// Names the hosts without a ready relay, by what their clients get.
+fn effects_on_clients(inputs: Inputs<'_>, facts: &RelayFacts) -> Option<String> {
     let fallbacks = relay_fallbacks(inputs.observation, inputs.tracker).unwrap_or_default();
     let direct = facts
         .uncovered_hosts(|_| true)
@@ -151,16 +161,20 @@ fn effects_on_clients(inputs: Inputs<'_>, facts: &RelayFacts) -> String {
         let name = addresses::relay_name(&inputs.observation.cluster.name);
         format!("cannot connect to {name}")
     };
-    clause(&direct, "bypass the relay") + &clause(&others, &effect_on_others)
+    let clause = |hosts, effect| Some(format!("clients on {} {effect}", host_list(hosts)?));
+    join([
+        clause(&direct, "bypass the relay"),
+        clause(&others, &effect_on_others),
+    ])
 }
 
-fn clause(hosts: &[&str], effect: &str) -> String {
+fn host_list(hosts: &[&str]) -> Option<String> {
     let (named, rest) = hosts.split_at(hosts.len().min(HOSTS_IN_MESSAGE_MAX));
     let named = named.join(", ");
     match (hosts.len(), rest.len()) {
-        (0, _) => String::new(),
-        (_, 0) => format!("; clients on {named} {effect}"),
-        (_, more) => format!("; clients on {named} and {more} more {effect}"),
+        (0, _) => None,
+        (_, 0) => Some(named),
+        (_, more) => Some(format!("{named} and {more} more")),
     }
 }
 

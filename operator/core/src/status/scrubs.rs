@@ -72,16 +72,15 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
 
 /// `DataDamaged`, while a copy is damaged or two differ.
 pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
-    let rebuilds = &inputs.plan.storage.rebuilds;
+    let rebuilds = inputs.plan.storage.rebuilds.iter();
+    let (blocked, waiting): (Vec<_>, Vec<_>) =
+        rebuilds.partition(|delay| matches!(delay, Delay::Blocked(_)));
     let mismatch = damage::hash_mismatch(inputs.observation);
     let reason = if mismatch.is_some() {
         HealthReason::HashMismatch
-    } else if rebuilds
-        .iter()
-        .any(|delay| matches!(delay, Delay::Blocked(_)))
-    {
+    } else if !blocked.is_empty() {
         HealthReason::RepairBlocked
-    } else if rebuilds.is_empty() {
+    } else if waiting.is_empty() {
         return None;
     } else {
         HealthReason::Repairing
@@ -89,7 +88,7 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
     let parts = mismatch
         .as_deref()
         .into_iter()
-        .chain(rebuilds.iter().map(Delay::why));
+        .chain(blocked.into_iter().chain(waiting).map(Delay::why));
     let kind = names::CONDITION_DATA_DAMAGED;
     let message = parts.collect::<Vec<_>>().join("; ");
     Some(build_condition(

@@ -91,6 +91,8 @@ fn a_refused_pod_that_cannot_be_rolled_back_has_a_remedy() {
 fn an_unschedulable_pod_that_cannot_be_rolled_back_has_remedies() {
     for mut run in outages_after_a_restart(&[SmallHost, OlderCrd]) {
         assert_stalled(&run.sim, "NoRoom", "add a node");
+        let message = &run.sim.find_condition("Stalled").message;
+        assert!(message.starts_with("a node is unschedulable"), "{message}");
         let mut scaled = run.clone();
         scaled.sim.scale(3);
         assert_writes_resume(scaled);

@@ -204,8 +204,8 @@ fn safe_names_a_shared_zone_only_while_a_node_runs_in_another() {
     assert_eq!(conditions(&status)[2], "Safe=True SingleZone");
     assert_eq!(
         status.conditions[2].message,
-        "db-2 has every acknowledged write; zone zone-1 holds every complete copy, although db-3 \
-         runs in zone zone-3"
+        "zone zone-1 holds every complete copy, although db-3 runs in zone zone-3; db-2 has every \
+         acknowledged write"
     );
 
     let changes: [fn(&mut Observation); 4] = [
