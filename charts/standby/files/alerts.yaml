@@ -186,15 +186,16 @@ groups:
         annotations:
           summary: A site certificate of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon.
           description: The remote site stops replicating unless it gets the renewed Secret.
+      # The time of expiry would not do, because a short-lived certificate always expires soon.
       - alert: StandbyCertificateExpiring
         expr: |
-          max by (cluster_namespace, cluster_name, secret) (
-            standby_operator_cluster_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+          time() - max by (cluster_namespace, cluster_name, secret) (
+            standby_operator_cluster_certificate_overdue_timestamp_seconds) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.secret }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} expires soon."
-          description: The certificate expires within 30 days, so its renewal is overdue.
+          description: A tenth of the certificate's life is left, and at most 30 days, so its renewal is overdue.
 
       - alert: StandbyClientCertificateExpiring
         expr: max by (cluster_namespace, cluster_name) (standby_node_expiring_client_certificates) > 0

@@ -248,13 +248,21 @@ tests:
         expr: count by (cluster_name) (ALERTS{alertname="StandbySiteLinkDown", alertstate="firing"})
         exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
 
-  - name: certificates that expire in 10 and in 120 days
+  - name: certificates that expire in 10 and in 120 days, and one that lives for a day
     interval: 1m
     input_series:
       - series: 'standby_operator_cluster_certificate_expiry_timestamp_seconds{cluster_name="bad"}'
         values: 864000x70
       - series: 'standby_operator_cluster_certificate_expiry_timestamp_seconds{cluster_name="good"}'
         values: 10368000x70
+      - series: 'standby_operator_cluster_certificate_expiry_timestamp_seconds{cluster_name="daily"}'
+        values: 28800x70
+      - series: 'standby_operator_cluster_certificate_overdue_timestamp_seconds{cluster_name="bad"}'
+        values: -1728000x70
+      - series: 'standby_operator_cluster_certificate_overdue_timestamp_seconds{cluster_name="good"}'
+        values: 7776000x70
+      - series: 'standby_operator_cluster_certificate_overdue_timestamp_seconds{cluster_name="daily"}'
+        values: 20160x70
     promql_expr_test:
       - eval_time: 61m
         expr: count by (cluster_name) (ALERTS{alertname="StandbyCertificateExpiring", alertstate="firing"})

@@ -1,5 +1,6 @@
 //! The status that users see in each situation.
 
+mod certificates;
 mod degraded;
 mod loss;
 mod messages;

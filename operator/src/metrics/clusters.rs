@@ -13,6 +13,7 @@ use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Result};
 use standby_api::names::LABEL_CLUSTER;
 use standby_api::reasons::Fault;
 use standby_api::v1alpha1::{FailoverStatus, NodeRole, StandbyClusterStatus};
+use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::resources::secret::KEY_CERTIFICATE;
 
 use crate::key::Key;
@@ -41,6 +42,8 @@ struct Cluster {
     last_failover: Option<(i64, Option<i64>)>,
     /// By the name of their Secret.
     certificates: BTreeMap<String, Certificate>,
+    /// The certificates that only the user can renew.
+    supplied: Vec<(Supplied, Expiry)>,
 }
 
 struct Node {
@@ -53,8 +56,7 @@ struct Node {
 }
 
 struct Certificate {
-    /// In Unix time.
-    expires: i64,
+    expiry: Expiry,
     /// It was recorded since the last sweep.
     seen: bool,
 }
@@ -83,8 +85,8 @@ impl Clusters {
 
     /// Records when the certificate in a Secret expires, for the cluster that its label names.
     pub fn record_certificate(&self, secret: &Secret) {
-        let (Some(name), Some(expires)) = (secret.labels().get(LABEL_CLUSTER), expiry(secret))
-        else {
+        let expiry = Expiry::first(secret, KEY_CERTIFICATE);
+        let (Some(name), Some(expiry)) = (secret.labels().get(LABEL_CLUSTER), expiry) else {
             return;
         };
         let key = Key {
@@ -92,12 +94,14 @@ impl Clusters {
             name: name.clone(),
         };
         self.update(&key, |cluster| {
-            let certificate = Certificate {
-                expires,
-                seen: true,
-            };
+            let certificate = Certificate { expiry, seen: true };
             cluster.certificates.insert(secret.name_any(), certificate);
         });
+    }
+
+    /// Replaces what is known about the user's certificates.
+    pub fn record_supplied(&self, key: &Key, read: &[(Supplied, Expiry)]) {
+        self.update(key, |cluster| cluster.supplied = read.to_vec());
     }
 
     /// Forgets the certificates that were not recorded since the last call, such as a removed
@@ -114,12 +118,6 @@ impl Clusters {
             change(cluster);
         }
     }
-}
-
-fn expiry(secret: &Secret) -> Option<i64> {
-    let pem = secret.data.as_ref()?.get(KEY_CERTIFICATE)?;
-    let (_, pem) = x509_parser::pem::parse_x509_pem(&pem.0).ok()?;
-    Some(pem.parse_x509().ok()?.validity().not_after.timestamp())
 }
 
 impl Cluster {
@@ -185,6 +183,7 @@ struct Series {
     failover_time: IntGaugeVec,
     failover_duration: GaugeVec,
     certificate_expiry: IntGaugeVec,
+    certificate_overdue: IntGaugeVec,
 }
 
 impl Series {
@@ -253,6 +252,11 @@ impl Series {
                 "When the first of the cluster's certificates expires",
                 &["cluster_namespace", "cluster_name", "secret"],
             )?,
+            certificate_overdue: gauge(
+                "standby_operator_cluster_certificate_overdue_timestamp_seconds",
+                "When the first of the cluster's certificates is overdue for renewal",
+                &["cluster_namespace", "cluster_name", "secret"],
+            )?,
         })
     }
 
@@ -298,15 +302,27 @@ impl Series {
                 duration.set(f64::from(ms) / 1_000.0);
             }
         }
-        let certificates = cluster.certificates.iter();
-        if let Some((secret, first)) =
-            certificates.min_by_key(|(_, certificate)| certificate.expires)
-        {
-            set(&self.certificate_expiry, &[secret], first.expires);
+        let own = cluster.certificates.iter();
+        let own = own.map(|(secret, certificate)| (secret, certificate.expiry));
+        let supplied = cluster.supplied.iter();
+        let all = own.chain(supplied.map(|(supplied, expiry)| (&supplied.secret, *expiry)));
+        if let Some((secret, first)) = all.clone().min_by_key(|(_, expiry)| expiry.expires) {
+            set(
+                &self.certificate_expiry,
+                &[secret],
+                first.expires.as_second(),
+            );
+        }
+        if let Some((secret, first)) = all.min_by_key(|(_, expiry)| expiry.overdue) {
+            set(
+                &self.certificate_overdue,
+                &[secret],
+                first.overdue.as_second(),
+            );
         }
     }
 
-    fn all(&self) -> [&dyn Collector; 10] {
+    fn all(&self) -> [&dyn Collector; 11] {
         [
             &self.conditions,
             &self.node_healthy,
@@ -318,6 +334,7 @@ impl Series {
             &self.failover_time,
             &self.failover_duration,
             &self.certificate_expiry,
+            &self.certificate_overdue,
         ]
     }
 }

@@ -65,9 +65,10 @@ use self::upgrade::Upgrade;
 use crate::backup::BackupSupervisor;
 use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
 use crate::resources::endpoint_slice::Family;
+use crate::resources::expiry::{Expiry, Supplied};
 use crate::resources::view::merge_losses;
 use crate::status::status;
-use crate::tracker::{Refusals, Tracker};
+use crate::tracker::{Impact, Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
 #[derive(Clone, Debug)]
@@ -278,6 +279,24 @@ impl Reconciler {
     /// Records that no certificate from before the revocation `request` is trusted any more.
     pub fn on_revocation_finished(&mut self, request: String) {
         self.tracker.finished_revocation = Some(request);
+    }
+
+    /// Records when the user's certificates expire, as read at `wall`. Returns the Events to emit.
+    pub fn on_certificates_read(
+        &mut self,
+        read: &[(Supplied, Expiry)],
+        wall: Timestamp,
+    ) -> Vec<Event> {
+        self.tracker.certificates.update(read, wall)
+    }
+
+    /// Whether the status reports one of them as expired.
+    #[must_use]
+    pub fn has_expired_certificate(&self) -> bool {
+        self.tracker
+            .certificates
+            .expired(Impact::Indirect)
+            .is_some()
     }
 
     /// The cluster's own lane of background work. The driver reports to it when a batch starts and finishes.

@@ -102,3 +102,8 @@ pub const CLIENT_CERTIFICATE_VALID_DAYS: i64 = 3 * 365;
 /// Certificates are backdated by a week, because a host's clock can be far behind after a suspend
 /// or with a dead battery.
 pub const CERTIFICATE_BACKDATE_SECONDS: i64 = 7 * 24 * 3_600;
+/// A certificate's renewal is overdue once its lifetime divided by this is left. Issuers renew at two
+/// thirds, so a fixed period would always warn of a short-lived certificate.
+pub const CERTIFICATE_WARNING_DIVISOR: i32 = 10;
+/// Upper bound of that period.
+pub const CERTIFICATE_WARNING_DAYS_MAX: i64 = 30;

@@ -6,6 +6,7 @@ pub mod backup;
 pub mod ca_rotation;
 pub mod endpoint_slice;
 pub mod endpoints;
+pub mod expiry;
 pub mod feed;
 pub mod group;
 pub mod limits;

@@ -77,8 +77,7 @@ pub(super) fn conditions(
     let Inputs {
         observation, plan, ..
     } = inputs;
-    let available = available(observation, plan);
-    let available = with_refusal(available, refusals::with_impact(inputs, Impact::Writes));
+    let available = with_obstacle(inputs, available(observation, plan), Impact::Writes);
     let safe = safe(observation, plan);
     let ready = match plan.own_group().filter(|_| plan.phase == Phase::Replica) {
         Some(own) => replica_ready(own, healthy),
@@ -97,6 +96,7 @@ pub(super) fn conditions(
     );
     let refusal = refusals::stalling(inputs).map(|message| (Reason::ObjectRefused, message));
     let stalled = with_problem(stalled, refusal);
+    let stalled = with_problem(stalled, expired_certificates(inputs, Impact::Indirect));
     let stalled = with_problem(stalled, pending_finalizer(inputs));
     let rolled_back = Hold::after_rollback(&observation.cluster.desired);
     let rolled_back = rolled_back.map(|hold| (HealthReason::RolledBack, hold.why()));
@@ -383,12 +383,22 @@ fn replica_ready(own: &GroupPlan, serving: usize) -> State {
     }
 }
 
-/// A working cluster is of no use to clients that lack a refused object.
-fn with_refusal(state: State, refusal: Option<&str>) -> State {
-    match refusal {
-        Some(message) if state.is_true() => Status::False.because(Reason::ObjectRefused, message),
-        _ => state,
+/// A working cluster is of no use to clients that lack a refused object or a valid certificate.
+fn with_obstacle(inputs: Inputs<'_>, state: State, impact: Impact) -> State {
+    if !state.is_true() {
+        state
+    } else if let Some(message) = refusals::with_impact(inputs, impact) {
+        Status::False.because(Reason::ObjectRefused, message)
+    } else if let Some((reason, message)) = expired_certificates(inputs, impact) {
+        Status::False.because(reason, message)
+    } else {
+        state
     }
+}
+
+fn expired_certificates(inputs: Inputs<'_>, impact: Impact) -> Option<(HealthReason, String)> {
+    let message = inputs.tracker.certificates.expired(impact)?;
+    Some((HealthReason::CertificateExpired, message))
 }
 
 /// Makes `Ready` name a refusal that clients notice, or that may be why nodes are missing.
@@ -402,7 +412,7 @@ fn ready_with_refusals(inputs: Inputs<'_>, ready: State) -> State {
             let message = format!("{refusal}; {}", ready.message);
             Status::False.because(Reason::ObjectRefused, message)
         }
-        _ => with_refusal(ready, refusals::with_impact(inputs, Impact::Clients)),
+        _ => with_obstacle(inputs, ready, Impact::Clients),
     }
 }
 

@@ -11,6 +11,7 @@ use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
 use crate::rules::damage;
+use crate::tracker::Impact;
 
 /// The length limit of the summary, in characters.
 const HEADLINE_LENGTH_MAX: usize = 250;
@@ -27,7 +28,11 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
     let progress = damage(inputs)
         .or_else(|| class_change(inputs))
         .or_else(|| rollout_progress(&plan.rollout));
+    let expired = inputs.tracker.certificates.expired(Impact::Indirect);
     let summary = match plan.phase {
+        Phase::Healthy | Phase::Alone | Phase::Replica if expired.is_some() => {
+            "Waiting for user action: a certificate has expired"
+        }
         Phase::Healthy if out_of_space(inputs.observation).is_some() => {
             "Writes are refused: out of space"
         }

@@ -3,6 +3,7 @@
 
 mod blocked_rollout;
 mod bypassed_hosts;
+mod certificates;
 mod committed;
 mod failover;
 mod forwarders;
@@ -23,6 +24,7 @@ use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::bypassed_hosts::BypassedHosts;
+use self::certificates::Certificates;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::forwarders::Forwarders;
@@ -92,6 +94,7 @@ pub struct Tracker {
     /// Since when each PVC has been `Lost`, by its UID.
     pub(crate) lost_pvcs: BTreeMap<String, Micros>,
     pub(crate) bypassed_hosts: BypassedHosts,
+    pub(crate) certificates: Certificates,
     pub(crate) committed: Committed,
     pub(crate) forwarders: Forwarders,
     pub(crate) read_leases: ReadLeases,
@@ -170,6 +173,7 @@ impl Tracker {
             .map(Index)
             .fold(self.highest_acknowledged, Index::max);
         self.replicas.restore(status, moment);
+        self.certificates.restore(status);
         self.suspicion_failovers.clear();
         for row in &status.failovers {
             self.restore_failover(row, moment);

@@ -60,6 +60,7 @@ fn conditions_of_health(reason: HealthReason) -> &'static [&'static str] {
     match reason {
         Reason::Repairing | Reason::RepairBlocked | Reason::HashMismatch => &[DATA_DAMAGED],
         Reason::RolledBack | Reason::FinalizerPending => &[STALLED],
+        Reason::CertificateExpired => &[AVAILABLE, STALLED],
         Reason::InternalError => &[AVAILABLE, SAFE, STALLED],
         Reason::WritesDelayed | Reason::ReplicaSlow => &[SLOW_NODES],
         Reason::DataDamaged => &[SAFE],

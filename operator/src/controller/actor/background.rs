@@ -13,8 +13,10 @@ use standby_core::Micros;
 use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
 use standby_operator_core::plan::Plan;
 use standby_operator_core::reconciler::background::{ApplySchedule, Digest, Slices};
-use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
+use standby_operator_core::reconciler::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_INTERVAL_MS};
 use standby_operator_core::reconciler::{Round, address_families};
+use standby_operator_core::resources::backup::Task;
+use standby_operator_core::resources::expiry::Supplied;
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::status::differs;
@@ -38,6 +40,8 @@ pub(super) struct Written {
     objects: ApplySchedule,
     /// When the certificates of a paused cluster were last checked.
     renewed_at: Option<Micros>,
+    /// When the user's certificates were last read.
+    expiries_read_at: Option<Micros>,
     slices: Option<Vec<Digest>>,
     budget: Option<Budget>,
     status: Option<(StandbyClusterStatus, Micros)>,
@@ -53,6 +57,14 @@ pub(super) struct Written {
 impl Written {
     pub(super) fn are_objects_applied(&self) -> bool {
         self.objects.is_applied()
+    }
+
+    /// Whether to look for the renewal of an expired certificate. The operator does not watch Secrets,
+    /// and the status would report the outage until the next apply.
+    fn is_recheck_due(&self, reapply_interval: Micros, now: Micros) -> bool {
+        let interval = Micros(reapply_interval.0 / REAPPLY_BACKOFF_DIVISOR);
+        self.expiries_read_at
+            .is_none_or(|at| now.since(at) >= interval)
     }
 
     /// `orphans`, unless adopting all of them was attempted recently.
@@ -180,6 +192,13 @@ impl Actor {
         }
         self.record_outcomes(done.outcomes);
         let now = self.context.clock.now();
+        if let Some(read) = &done.expiries {
+            self.written.expiries_read_at = Some(now);
+            let wall = self.context.clock.moment().wall;
+            for event in self.reconciler.on_certificates_read(read, wall) {
+                self.emit(&event);
+            }
+        }
         let background = self.reconciler.background();
         background.finish(done.failed.is_none(), done.actions, now);
         self.volumes.extend(done.volumes);
@@ -265,8 +284,14 @@ impl Actor {
             .map(|pod| pod.uid.clone());
         let started: Vec<_> = started.collect();
         let has_new_pod = may_apply && started.iter().any(|uid| !written.started.contains(uid));
+        let is_applying = (paused && renewals_due) || (may_apply && objects_due);
+        let has_expired = self.reconciler.has_expired_certificate();
+        let is_mirroring = self.backups.facts.pods.contains_key(&Task::Mirror);
+        let supplied = (is_applying || (has_expired && written.is_recheck_due(interval, now)))
+            .then(|| Supplied::all(&cluster, is_mirroring));
         Work {
             cluster,
+            supplied,
             tls: self.tls.borrow().clone(),
             actions,
             renewals: (paused && renewals_due).then(|| pods_with_certificates(observation)),

@@ -1,13 +1,18 @@
 //! Tests of whole passes against a mock API server.
 
 use http::Method;
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::ByteString;
 use serde_json::{Value, json};
+use standby_api::ServerSecret;
+use standby_api::names::ANNOTATION_PAUSED;
 use standby_api::v1alpha1::{StandbyCluster, StandbyViewSpec};
 use standby_core::{ClusterId, Epoch, NodeId, View};
+use standby_operator_core::resources::pki::Authority;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::test_support::{Server, context, failure, key, serve};
+use crate::test_support::{Server, context, failure, key, labeled, serve, storing_context};
 
 fn resource() -> StandbyCluster {
     serde_json::from_value(json!({
@@ -72,6 +77,45 @@ async fn pass_is_retried_after_the_shortest_delay_if_either_read_fails() {
         let (actor, requeue) = pass.await.expect("task finishes");
         assert_eq!(requeue.after.as_millis(), RETRY_MIN_MS);
         assert_eq!(errors(&actor, "dereference"), 1);
+    }
+}
+
+#[tokio::test]
+async fn expired_certificate_of_the_user_reaches_the_status_and_the_metrics_even_while_paused() {
+    let long_ago = Timestamp::now() - SignedDuration::from_hours(11 * 365 * 24);
+    let expired = Authority::new("db", "shop", long_ago).expect("a CA");
+    let pem = ByteString(expired.certificate_pem().as_bytes().to_vec());
+    for (name, is_paused, is_own) in [
+        ("server", false, false),
+        ("server", true, false),
+        ("db-ca", false, false),
+        ("db-ca", false, true),
+    ] {
+        let mut secret = labeled(if is_own { "db" } else { "other" });
+        secret["data"] = json!({"tls.crt": pem});
+        let (context, _) = storing_context(&[(&format!("secrets/{name}"), secret)]);
+        context.metrics.per_cluster.track(&key());
+        let mut resource = resource();
+        resource.spec.tls.server_secret = Some(ServerSecret::new("server"));
+        let paused = (ANNOTATION_PAUSED.to_owned(), is_paused.to_string());
+        resource.metadata.annotations = Some([paused].into());
+
+        let mut actor = Actor::new(context.into(), key());
+        actor.run_pass(Ok(resource)).await;
+        let mut is_batch_done = false;
+        while !is_batch_done {
+            let done = actor.done.recv().await.expect("the actor has a sender");
+            is_batch_done = matches!(done, Done::Work(_));
+            actor.on_done(done);
+        }
+        assert_eq!(
+            actor.reconciler.has_expired_certificate(),
+            !is_own,
+            "{name}"
+        );
+        let text = actor.context.metrics.text().expect("text");
+        let series = text.matches(&format!("secret=\"{name}\"")).count();
+        assert_eq!(series, if is_own { 0 } else { 2 }, "{text}");
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::reconciler::background::{Digest, Slices};
+use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
 use tokio_util::sync::CancellationToken;
@@ -14,7 +15,9 @@ use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::Context;
 use crate::controller::apply::pki::Revocation;
-use crate::controller::apply::{StepError, actions, adopt, endpoints, pki, status, storage};
+use crate::controller::apply::{
+    StepError, actions, adopt, endpoints, pki, status, storage, user_secrets,
+};
 use crate::controller::observe::{Orphan, Volumes};
 use crate::k8s::call::BACKGROUND;
 use crate::key::Key;
@@ -32,6 +35,8 @@ pub(super) struct WorkDone {
     pub(super) revocation: Revocation,
     /// The CA may have changed, so all certificates must be checked.
     pub(super) certificates_outdated: bool,
+    /// When the user's certificates expire, if they were read.
+    pub(super) expiries: Option<Vec<(Supplied, Expiry)>>,
     pub(super) slices: Option<Vec<Digest>>,
     pub(super) status: Option<(StandbyClusterStatus, status::Receipt)>,
     pub(super) budget: Option<Budget>,
@@ -143,6 +148,8 @@ pub(super) struct Work {
     pub(super) renewals: Option<Vec<String>>,
     /// The pods that need certificates, if the objects derived from the spec are due.
     pub(super) objects: Option<Vec<String>>,
+    /// The user's certificates, if it is time to read them.
+    pub(super) supplied: Option<Vec<Supplied>>,
     pub(super) slices: Option<Slices>,
     pub(super) budget: Option<Budget>,
     /// Objects to adopt.
@@ -163,6 +170,7 @@ impl Work {
         self.actions.is_empty()
             && self.objects.is_none()
             && self.renewals.is_none()
+            && self.supplied.is_none()
             && self.slices.is_none()
             && self.budget.is_none()
             && self.orphans.is_empty()
@@ -177,6 +185,13 @@ impl Work {
 pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
     steps(context, key, &work, &mut done).await;
+    if let Some(supplied) = &work.supplied {
+        let read = user_secrets::expiries(context, &work.cluster, supplied).await;
+        done.expiries = done.check(context, "certificates", read);
+        if let Some(read) = &done.expiries {
+            context.metrics.per_cluster.record_supplied(key, read);
+        }
+    }
     if let Some(status) = work.status {
         let write = status::write(context, key, &status, BACKGROUND);
         if let Some(written) = work.status_superseded.run_until_cancelled(write).await

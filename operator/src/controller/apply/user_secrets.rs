@@ -1,8 +1,10 @@
 //! Checks the Secrets that the spec names. A pod that lacks one only stays in `ContainerCreating`,
-//! and its status does not say why.
+//! and its status does not say why. Nor does the operator renew the certificates in them.
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
+use standby_operator_core::resources::expiry::{Expiry, Supplied};
+use standby_operator_core::resources::meta;
 use standby_operator_core::resources::secret::{KEY_CERTIFICATE, KEY_PRIVATE};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
@@ -38,6 +40,24 @@ pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Resu
         }
     }
     Ok(())
+}
+
+/// Reads when the `supplied` certificates expire, leaving out those that the operator renews.
+pub async fn expiries(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    supplied: &[Supplied],
+) -> Result<Vec<(Supplied, Expiry)>, StepError> {
+    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let mut read = Vec::new();
+    for place in supplied {
+        let what = format!("read Secret {}", place.secret);
+        let found = call_api(BACKGROUND, what, secrets.get_opt(&place.secret)).await?;
+        let foreign = found.filter(|found| !meta::is_own(cluster, &found.metadata));
+        let expiry = foreign.and_then(|found| place.expiry(&found));
+        read.extend(expiry.map(|expiry| (place.clone(), expiry)));
+    }
+    Ok(read)
 }
 
 fn problem(secret: Option<Secret>, keys: &[&str]) -> Option<String> {

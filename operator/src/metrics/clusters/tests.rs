@@ -124,7 +124,9 @@ fn the_certificate_in_use_that_expires_first_is_reported() {
     clusters.sweep_certificates(&key());
     let expires = (now + SignedDuration::from_hours(365 * 24)).as_second();
     let expected = format!("certificate_expiry_timestamp_seconds{{secret=db-4-tls}} {expires}");
-    assert_eq!(samples(&clusters, "certificate"), [expected]);
+    let overdue = expires - 30 * 86_400;
+    let overdue = format!("certificate_overdue_timestamp_seconds{{secret=db-4-tls}} {overdue}");
+    assert_eq!(samples(&clusters, "certificate"), [expected, overdue]);
 
     clusters.record_certificate(&ca);
     clusters.sweep_certificates(&key());

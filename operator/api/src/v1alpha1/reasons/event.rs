@@ -143,6 +143,10 @@ string_enum! {
         VolumeReplacementBlocked = "VolumeReplacementBlocked",
         /// `spec.resources` gives the nodes no CPU request.
         NoCpuRequest = "NoCpuRequest",
+        /// A certificate that the user supplies expires soon.
+        CertificateExpiring = "CertificateExpiring",
+        /// A certificate that the user supplies has expired.
+        CertificateExpired = "CertificateExpired",
     }
 }
 
@@ -204,6 +208,8 @@ impl EventReason {
             | Self::GroupOutOfSync
             | Self::SiteSuperseded
             | Self::SiteCertificateExpiring
+            | Self::CertificateExpiring
+            | Self::CertificateExpired
             | Self::FormatLevelBlocked
             | Self::BackupFailing
             | Self::ArchiveGap

@@ -28,5 +28,7 @@ string_enum! {
         FinalizerPending = "FinalizerPending",
         /// `Ready`, `Available`, `Safe`, `Stalled`: a bug in the operator keeps it from reconciling this cluster.
         InternalError = "InternalError",
+        /// `Ready`, `Available`, `Stalled`: a certificate that the user supplies has expired.
+        CertificateExpired = "CertificateExpired",
     }
 }

@@ -31,3 +31,14 @@ fn a_status_is_written_again_only_if_a_later_write_has_replaced_it() {
         );
     }
 }
+
+#[test]
+fn an_expired_certificate_is_read_again_long_before_the_next_apply() {
+    let written = Written {
+        expiries_read_at: Some(Micros(0)),
+        ..Written::default()
+    };
+    let interval = Micros::from_millis(REAPPLY_INTERVAL_MS);
+    let is_due = |ms| written.is_recheck_due(interval, Micros::from_millis(ms));
+    assert!(!is_due(59_000) && is_due(60_000));
+}

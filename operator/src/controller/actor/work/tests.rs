@@ -53,6 +53,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         actions: actions.into_iter().map(planned).collect(),
         renewals: None,
         objects: None,
+        supplied: None,
         slices: None,
         budget: None,
         orphans: Vec::new(),
