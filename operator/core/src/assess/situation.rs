@@ -10,7 +10,7 @@ use crate::model::{NodeFacts, Observation, Recovery};
 use crate::rules::data_loss::ApprovedLoss;
 use crate::rules::site::Promotion;
 use crate::spec::sites::Closure;
-use crate::tracker::SlowMove;
+use crate::tracker::{SlowMove, Tracker};
 
 /// A cluster's phase, and the findings that the planner needs to act on it.
 #[allow(clippy::struct_excessive_bools, reason = "independent findings")]
@@ -140,6 +140,12 @@ impl Situation {
             _ => return None,
         };
         Some(format!("it may be the last intact copy: {cause}"))
+    }
+
+    /// Why the primary's failure in `view` is none, if it only stopped for hibernation.
+    pub(crate) fn planned_stop(&self, tracker: &Tracker, view: &View) -> Option<&'static str> {
+        (tracker.hibernated_epoch == Some(view.epoch) && self.approved_loss.is_none())
+            .then_some("the cluster resumes from hibernation")
     }
 
     /// A failover that is delayed for at most `limit`.

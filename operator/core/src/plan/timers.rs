@@ -40,6 +40,10 @@ pub(super) fn update(
         tracker.slow_moves.started.clone_from(&situation.slow_move);
     }
 
+    if phase == Phase::Hibernated {
+        tracker.hibernated_epoch = Some(view.epoch);
+    }
+
     let timers = &mut tracker.timers;
     for (timer, holds) in [
         (&mut timers.healthy, healthy),
@@ -81,7 +85,10 @@ fn track_failover(
         return;
     };
     let (reason, why) = match &situation.failure {
-        Some(failure) => (failure.fault, failure.why.clone()),
+        Some(failure) => match situation.planned_stop(tracker, view) {
+            Some(why) => (Fault::Switchover, why.to_owned()),
+            None => (failure.fault, failure.why.clone()),
+        },
         None => match &tracker.slow_moves.started {
             Some(slow) if slow.epoch == view.epoch && slow.old == view.primary => {
                 (Fault::Switchover, slow.why.clone())

@@ -316,7 +316,8 @@ impl<'a> Planner<'a> {
         }
         let old = &view.primary.name;
         let epoch = next.epoch;
-        let why = &situation.why;
+        let planned_stop = situation.planned_stop(self.ctx.tracker, view);
+        let why = planned_stop.unwrap_or(&situation.why);
         let message = if *target == view.primary {
             format!("{old} resumes as primary in epoch {epoch}: {why}")
         } else {
@@ -326,8 +327,8 @@ impl<'a> Planner<'a> {
             )
         };
         let reason = match situation.failure {
-            Some(_) => EventReason::Failover,
-            None => EventReason::Switchover,
+            Some(_) if planned_stop.is_none() => EventReason::Failover,
+            _ => EventReason::Switchover,
         };
         self.plan.emit(reason, message);
         self.record(next, Precondition::View(view.clone()), why);

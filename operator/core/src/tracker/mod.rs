@@ -73,6 +73,8 @@ pub struct Tracker {
     pub recorded_epoch: Option<Epoch>,
     /// The failover in progress, or else the last one.
     pub failover: Option<Failover>,
+    /// The last epoch in which the cluster was hibernated. Its primary has stopped on purpose.
+    pub(crate) hibernated_epoch: Option<Epoch>,
     /// When failovers based on suspicion were recorded, oldest first.
     pub suspicion_failovers: Vec<Micros>,
     /// When each node last failed as primary.
@@ -174,6 +176,10 @@ impl Tracker {
             .fold(self.highest_acknowledged, Index::max);
         self.replicas.restore(status, moment);
         self.certificates.restore(status);
+        let mut reasons = status.conditions.iter().map(|condition| &condition.reason);
+        let is_hibernated = reasons.any(|reason| reason == Phase::Hibernated.as_str());
+        let epoch = status.epoch.filter(|_| is_hibernated);
+        self.hibernated_epoch = epoch.map(|epoch| Epoch(epoch.unsigned_abs()));
         self.suspicion_failovers.clear();
         for row in &status.failovers {
             self.restore_failover(row, moment);
@@ -418,6 +424,7 @@ impl Tracker {
         let limit = Micros::from_millis(limits::PUBLISH_DELAY_MAX_MS);
         self.failover.as_ref().is_some_and(|failover| {
             failover.reason == Fault::Switchover
+                && self.hibernated_epoch != Some(failover.from)
                 && failover.synchronous.is_none()
                 && failover.recorded.is_some_and(|at| now.since(at) < limit)
                 && observation.live_by_name(&failover.old).is_some()
