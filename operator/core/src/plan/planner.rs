@@ -9,7 +9,7 @@ use super::output::Plan;
 use super::requests::{self, Outcome};
 use crate::assess::Situation;
 use crate::limits;
-use crate::model::{Action, Event, PlannedAction};
+use crate::model::{Action, Event, NodeFacts, Observation, PlannedAction};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, switchover};
 use crate::tracker::{Refusal, Timer};
@@ -90,6 +90,9 @@ impl<'a> Planner<'a> {
                 Action::DeletePod { force: false, .. } => event(EventReason::PodDeleted),
                 Action::DeletePod { force: true, .. } => {
                     event(EventReason::PodDeleted).with_kind(EventType::Warning)
+                }
+                Action::DeletePvc { .. } if is_routine_deletion(self.ctx.observation, action) => {
+                    event(EventReason::PvcDeleted).with_kind(EventType::Normal)
                 }
                 Action::DeletePvc { .. } => event(EventReason::PvcDeleted),
                 Action::ExpandPvc { .. } => event(EventReason::PvcExpanded),
@@ -193,4 +196,18 @@ impl<'a> Planner<'a> {
             ..self.plan
         }
     }
+}
+
+/// Whether `action` deletes a PVC that the spec no longer needs, or moves an intact copy.
+fn is_routine_deletion(observation: &Observation, action: &Action) -> bool {
+    let Some(node) = action.node() else {
+        return false;
+    };
+    let cluster = &observation.cluster;
+    let members = cluster.groups.iter().flat_map(|group| &group.members);
+    let is_surplus = !members.chain(&cluster.wanted).any(|name| name == node);
+    let is_damaged = observation
+        .any_node(node)
+        .is_some_and(NodeFacts::is_damaged);
+    is_surplus || (action.checked_uid().is_some() && !is_damaged)
 }

@@ -153,14 +153,15 @@ string_enum! {
 impl EventReason {
     /// The types with which this reason is emitted; the first is the usual one.
     ///
-    /// Two reasons have both: `Alone` is `Normal` in a single-node cluster, and `PodDeleted` is a `Warning` when the
-    /// deletion is forced.
+    /// Some reasons have both: `Alone` is `Normal` in a single-node cluster, `PvcDeleted` is `Normal` for a volume that
+    /// is surplus or intact, and `PodDeleted` is a `Warning` when the deletion is forced. `NoArchive` is a `Warning`
+    /// only from operators before 0.9.
     #[must_use]
     pub const fn types(self) -> &'static [EventType] {
         use EventType::{Normal, Warning};
         match self {
-            Self::Alone => &[Warning, Normal],
-            Self::PodDeleted => &[Normal, Warning],
+            Self::Alone | Self::PvcDeleted => &[Warning, Normal],
+            Self::PodDeleted | Self::NoArchive => &[Normal, Warning],
             Self::FirstView
             | Self::Synchronous
             | Self::Resyncing
@@ -192,7 +193,6 @@ impl EventReason {
             | Self::Paused
             | Self::PrimaryRefused
             | Self::VolumeTerminating
-            | Self::PvcDeleted
             | Self::CannotExpand
             | Self::NameTaken
             | Self::SecretLeftOver
@@ -218,7 +218,6 @@ impl EventReason {
             | Self::VerificationVolumeRetained
             | Self::BackupVolumeNotRetained
             | Self::EarlierArchive
-            | Self::NoArchive
             | Self::RestoreFailed
             | Self::SourceFrozen
             | Self::NodeSlow
