@@ -19,7 +19,7 @@ impl Pass<'_> {
     ) {
         let inputs = self.inputs;
         let now = self.inputs.moment.now;
-        let state = evaluate(inputs, archive, backup);
+        let mut state = evaluate(inputs, archive, backup);
         let may_pass = matches!(
             state.reason,
             Reason::ArchiverUnavailable | Reason::SourceUnreachable | Reason::StoreUnreachable
@@ -28,8 +28,13 @@ impl Pass<'_> {
         let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
         let is_tolerated = troubled_since.is_some_and(|since| now.since(since) < tolerated);
         let previous = inputs.previous_condition(CONDITION_BACKED_UP);
-        if let Some(previous) = previous.filter(|_| is_tolerated) {
-            return self.keep_condition(previous);
+        match previous {
+            Some(previous) if is_tolerated => return self.keep_condition(previous),
+            // Backups were just turned on, so the archiver has had no time to start.
+            None if is_tolerated && state.reason == Reason::ArchiverUnavailable => {
+                state.reason = Reason::AwaitingFirstBackup;
+            }
+            _ => {}
         }
         if !self.set_condition(CONDITION_BACKED_UP, &state) {
             return;
