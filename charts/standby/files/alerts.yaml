@@ -64,10 +64,15 @@ groups:
         annotations:
           summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} depends on one host."
           description: One host holds every copy that has all acknowledged writes.
+      # Copying a large database is routine, so it gets 6 hours here and in the alerts on groups and sites.
       - alert: StandbyClusterNotReady
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
             condition="Ready", status!="True", reason!~"Hibernated|Paused|Mirroring"})
+          unless on (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition=~"Restored|Replicating", reason=~"Restoring|Resyncing"}
+            unless on (cluster_namespace, cluster_name)
+              standby_operator_cluster_condition{condition=~"Restored|Replicating", reason=~"Restoring|Resyncing"} offset 6h)
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -163,6 +168,10 @@ groups:
         expr: |
           max by (cluster_namespace, cluster_name, group) (standby_operator_group_in_sync) == 0
           unless on (cluster_namespace, cluster_name) standby_operator_cluster_condition{reason="Hibernated"}
+          unless on (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="GroupsInSync", reason="Resyncing"}
+            unless on (cluster_namespace, cluster_name)
+              standby_operator_cluster_condition{condition="GroupsInSync", reason="Resyncing"} offset 6h)
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -173,6 +182,10 @@ groups:
         expr: |
           max by (cluster_namespace, cluster_name) (
             standby_operator_cluster_condition{condition=~"Replicating|SitesConnected", status="False"})
+          unless on (cluster_namespace, cluster_name) (
+            standby_operator_cluster_condition{condition="Replicating", reason="Resyncing"}
+            unless on (cluster_namespace, cluster_name)
+              standby_operator_cluster_condition{condition="Replicating", reason="Resyncing"} offset 6h)
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -207,10 +220,11 @@ groups:
 
   - name: standby.backups
     rules:
+      # StandbyBaseBackupOverdue covers a first base backup that takes too long.
       - alert: StandbyBackupFailing
         expr: |
-          max by (cluster_namespace, cluster_name) (
-            standby_operator_cluster_condition{condition="BackedUp", status="False", reason!="VerificationFailed"})
+          max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
+            condition="BackedUp", status="False", reason!~"VerificationFailed|AwaitingFirstBackup"})
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -578,3 +578,107 @@ tests:
       - eval_time: 4m
         expr: count by (host) (ALERTS{alertname="StandbyRelayPartitioned", alertstate="firing"})
         exp_samples: [{labels: '{host="b"}', value: 1}]
+
+  - name: a restore, a first base backup and the first copy to a group or a site may take 6 hours
+    interval: 4m
+    input_series:
+      - {series: 'standby_operator_is_leader{namespace="standby-system"}', values: 1x100}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="restored",
+          condition="Restored", status="False", reason="Restoring"}
+        values: 1x100
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="restored",
+          condition="Ready", status="False", reason="AwaitingNodes"}
+        values: 1x100
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="restored",
+          condition="Available", status="False", reason="AwaitingNodes"}
+        values: 1x100
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="restored",
+          condition="BackedUp", status="False", reason="AwaitingFirstBackup"}
+        values: 1x100
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="first",
+          condition="BackedUp", status="False", reason="AwaitingFirstBackup"}
+        values: 1x100
+      - {series: 'standby_operator_backup_base_due_timestamp_seconds{cluster_name="first"}', values: 0x100}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="group",
+          condition="GroupsInSync", status="False", reason="Resyncing"}
+        values: 1x100
+      - {series: 'standby_operator_group_in_sync{cluster_name="group", group="eu"}', values: 0x100}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="site",
+          condition="Replicating", status="False", reason="Resyncing"}
+        values: 1x100
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="site",
+          condition="Ready", status="False", reason="NodesNotHealthy"}
+        values: 1x100
+    promql_expr_test:
+      - eval_time: 6h
+        expr: count_over_time(ALERTS{alertstate="firing"}[6h])
+      - eval_time: 6h20m
+        expr: count by (cluster_name, alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{cluster_name="restored", alertname="StandbyClusterNotReady"}', value: 1}
+          - {labels: '{cluster_name="first", alertname="StandbyBaseBackupOverdue"}', value: 1}
+          - {labels: '{cluster_name="group", alertname="StandbyGroupOutOfSync"}', value: 1}
+          - {labels: '{cluster_name="site", alertname="StandbyClusterNotReady"}', value: 1}
+          - {labels: '{cluster_name="site", alertname="StandbySiteLinkDown"}', value: 1}
+
+  - name: an upgrade of the operator, a rolling update, a drain and a deletion raise nothing
+    interval: 1m
+    input_series:
+      - {series: 'standby_operator_is_leader{namespace="standby-system", pod="old"}', values: 1x4 stale}
+      - {series: 'standby_operator_is_leader{namespace="standby-system", pod="new"}', values: _x5 0 1x30}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="Ready", status="False", reason="NodesNotHealthy"}
+        values: _x6 1x11 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="Safe", status="False", reason="NoCandidate"}
+        values: _x6 1x2 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="Available", status="True", reason="AcceptsWrites"}
+        values: 1x30
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="Available", status="False", reason="HandingOver"}
+        values: _x17 1 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="BackedUp", status="False", reason="ArchiverUnavailable"}
+        values: _x18 1x3 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="db",
+          condition="SitesConnected", status="False", reason="SiteDisconnected"}
+        values: _x17 1x1 stale
+      - {series: 'standby_operator_cluster_node_healthy{cluster_name="db", cluster_node="db-1"}', values: 1x30}
+      - {series: 'standby_operator_cluster_node_healthy{cluster_name="db", cluster_node="db-2"}', values: 1x5 0x11 1x12}
+      - {series: 'standby_operator_cluster_failovers_total{cluster_name="db", kind="switchover"}', values: 0x6 1x4 2x4 3x13}
+      - {series: 'standby_operator_group_in_sync{cluster_name="db", group="eu"}', values: 1x5 0x11 1x12}
+      - {series: 'standby_relay_primary_unreachable{cluster_name="db", host="a"}', values: 0x16 1 0x12}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="gone",
+          condition="Ready", status="False", reason="Deleting"}
+        values: 1x4 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="gone",
+          condition="Available", status="False", reason="Deleting"}
+        values: 1x4 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="gone",
+          condition="Safe", status="False", reason="NoCandidate"}
+        values: 1x4 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="gone",
+          condition="BackedUp", status="False", reason="SourceUnreachable"}
+        values: 1x4 stale
+    promql_expr_test:
+      - eval_time: 30m
+        expr: count_over_time(ALERTS{alertstate="firing"}[30m])
