@@ -5,6 +5,7 @@ mod balance;
 mod chart;
 mod docs;
 mod fleet;
+mod healthy;
 mod pairs;
 mod planner;
 mod readers;

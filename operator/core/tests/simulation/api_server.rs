@@ -10,6 +10,7 @@ use standby_operator_core::model::{Action, Event, PlannedAction, TaskPod};
 use standby_operator_core::reconciler::background::{Batch, CachedObjects, WriteError};
 use standby_operator_core::reconciler::fleet::admit;
 use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWrite};
+use standby_operator_core::resources::backup::ANNOTATION_SUBJECT;
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::tracker::{Impact, Writer};
@@ -138,6 +139,8 @@ impl Sim {
             self.backups.clone(),
             moment,
         );
+        self.events.extend(schedule.events);
+        self.archiver = schedule.archiver;
         for batch in schedule.batches {
             let result = match &batch {
                 Batch::Route(_) => Ok(()),
@@ -150,7 +153,8 @@ impl Sim {
             let refusal = |(Refused::Object(why) | Refused::DryRun(why))| {
                 WriteError::Refused(Event::new(EventReason::ObjectRefused, why))
             };
-            self.operator.finish_batch(batch, &result.map_err(refusal));
+            let events = self.operator.finish_batch(batch, &result.map_err(refusal));
+            self.events.extend(events);
         }
         self.run_own_batch(schedule.actions);
         self.resource.status = Some(schedule.status);
@@ -322,12 +326,16 @@ impl Sim {
         Ok(())
     }
 
-    /// The pods that archive and verify backups start and stop at once, and do nothing.
+    /// The pods that archive and verify backups start and stop at once, and do nothing by themselves.
     fn apply_to_backup_pods(&mut self, actions: &[TaskAction]) {
         for action in actions {
             match action {
                 TaskAction::Create(task, objects) => {
+                    let annotations = objects.pod.metadata.annotations.as_ref();
+                    let subject = annotations.and_then(|all| all.get(ANNOTATION_SUBJECT));
                     let pod = TaskPod {
+                        created_at: self.operator.moment().wall,
+                        subject: subject.cloned(),
                         built_from: objects.built_from().cloned(),
                         running: true,
                         ..TaskPod::default()

@@ -48,8 +48,12 @@ impl ResourceQuota {
 
 pub(super) fn memory_limit(spec: &PodSpec) -> Option<u64> {
     let limits = spec.containers[0].resources.as_ref()?.limits.as_ref()?;
-    let mebibytes = limits.get("memory")?.0.trim_end_matches("Mi");
-    Some(mebibytes.parse::<u64>().expect("a limit in Mi") * MIB)
+    let limit = &limits.get("memory")?.0;
+    let (number, unit) = match limit.strip_suffix("Gi") {
+        Some(number) => (number, 1_024 * MIB),
+        None => (limit.trim_end_matches("Mi"), MIB),
+    };
+    Some(number.parse::<u64>().expect("a limit in Mi or Gi") * unit)
 }
 
 /// The quota in the node's flags, unless it follows the size of the disk.

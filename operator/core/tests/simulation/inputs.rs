@@ -180,7 +180,8 @@ impl Sim {
     }
 }
 
-fn merge(target: &mut Value, patch: &Value) {
+/// Applies a JSON merge patch.
+pub fn merge(target: &mut Value, patch: &Value) {
     let (Some(fields), Some(changes)) = (target.as_object_mut(), patch.as_object()) else {
         return target.clone_from(patch);
     };

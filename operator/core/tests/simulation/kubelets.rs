@@ -1,9 +1,10 @@
 //! The simulated scheduler, kubelets and volume provisioner.
 
+use standby_core::{Epoch, Index, Position};
 use standby_operator_core::model::NodeRole;
 
 use super::state::Process;
-use super::{Host, Pod, Sim, Volume};
+use super::{Host, Pod, Sim, Volume, Write};
 use crate::support::{cluster_id, streaming};
 
 /// The number of steps that a terminating primary waits for a successor.
@@ -104,14 +105,7 @@ impl Sim {
             self.pvc_mut(name).pending_resize = None;
         }
         if self.volume(name).is_none() {
-            let id = format!("{run:016x}");
-            let volume = Volume {
-                cluster: cluster_id().0,
-                host: self.local_volumes.then(|| host.clone()),
-                ..Volume::default()
-            };
-            self.volumes.insert(id.clone(), volume);
-            self.pvc_mut(name).volume = Some(id);
+            self.provision(name, run, self.local_volumes.then(|| host.clone()));
         }
         let pod = self.pods.get_mut(name).expect("the pod exists");
         let mut process = Process {
@@ -128,6 +122,25 @@ impl Sim {
         if self.has_found_foreign_volume(name) {
             self.crash(name);
         }
+    }
+
+    fn provision(&mut self, name: &str, number: u32, host: Option<String>) {
+        let id = format!("{number:016x}");
+        let volume = Volume {
+            cluster: cluster_id().0,
+            host,
+            ..Volume::default()
+        };
+        self.volumes.insert(id.clone(), volume);
+        self.pvc_mut(name).volume = Some(id);
+    }
+
+    /// Gives the node's PVC a volume with data, as the pod of a restore does.
+    pub fn restore_volume(&mut self, name: &str) {
+        let run = self.next_number();
+        self.provision(name, run, None);
+        let position = Position::new(Epoch(0), Index(1));
+        self.volume_mut(name).log = vec![Write { position, run }];
     }
 
     /// The first ready host that runs no pod of the cluster.

@@ -36,7 +36,8 @@ use serde_json::Value;
 use standby_api::reasons::Phase;
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
-use standby_operator_core::model::{BackupFacts, Event};
+use standby_operator_core::backup::ArchiverConfig;
+use standby_operator_core::model::{BackupFacts, Event, RelayHosts};
 use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
@@ -44,6 +45,7 @@ use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 pub use self::capacity::{MIB, ResourceQuota, Store};
+pub use self::inputs::merge;
 use self::operator::{Operator, resource, valid_spec};
 pub use self::state::{Host, Pod, Pvc, Volume, Write, WriteCounts};
 
@@ -80,7 +82,11 @@ pub struct Sim {
     /// The pod behind the read-write Service.
     pub published: Option<String>,
     pub archiver_image: Option<String>,
-    backups: BackupFacts,
+    /// What the operator last sent to the archiver.
+    pub archiver: Option<ArchiverConfig>,
+    pub backups: BackupFacts,
+    /// The status of the relay's `DaemonSet`.
+    pub relay_hosts: Option<RelayHosts>,
     /// The source of UIDs, volume IDs and run numbers.
     pub counter: u32,
 
@@ -168,7 +174,9 @@ impl Sim {
             volumes: BTreeMap::new(),
             published: None,
             archiver_image: None,
+            archiver: None,
             backups: BackupFacts::default(),
+            relay_hosts: None,
             counter: 0,
             broken: BTreeSet::new(),
             refused: BTreeSet::new(),

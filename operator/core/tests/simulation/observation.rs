@@ -23,6 +23,12 @@ impl Sim {
             let class = desired.storage_class.as_ref();
             desired.storage_class_exists = class.map(|class| class != "missing");
         }
+        if let Some(relay) = &mut cluster.relay {
+            relay.hosts = self.relay_hosts;
+        }
+        if let Some(bootstrap) = &mut cluster.bootstrap {
+            bootstrap.restored_pvc = self.backups.restored_pvc();
+        }
         let mut nodes = BTreeMap::new();
         for name in self.pvcs.keys().chain(self.pods.keys()) {
             let entry = nodes.entry(name.clone());
@@ -216,7 +222,7 @@ impl Sim {
                 ..StorageReport::default()
             },
             capabilities: Capabilities {
-                features: vec!["feed".into()],
+                features: vec!["feed".into(), "zeo".into()],
                 level_max: 2,
             },
             feed: process.feed.clone(),
