@@ -60,6 +60,7 @@ impl Client {
         let build = Build {
             interface,
             capabilities,
+            reads_stamps: true,
         };
         let (outgoing, queue) = mpsc::channel(2);
         // The queue is empty, and its receiver is alive.

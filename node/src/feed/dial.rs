@@ -28,6 +28,7 @@ impl<O: Send + 'static> FeedContext<O> {
         Build {
             interface: self.interface.to_owned(),
             capabilities: self.node.shared.setup.capabilities.clone(),
+            reads_stamps: false,
         }
     }
 

@@ -178,7 +178,18 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
         let lag_bytes = tail.bytes_after(held).saturating_sub(uncommitted);
         offer.state.lag_bytes = offer.state.lag_bytes.saturating_add(lag_bytes);
         let now = self.context.clock.now();
-        for action in self.publisher.receive(now, request, &offer) {
+        let actions = self.publisher.receive(now, request, &offer);
+        if let [
+            Action::Send(Reply::Accepted {
+                start: Some(probed),
+                ..
+            }),
+            Action::Close,
+        ] = actions[..]
+        {
+            self.send_stamp(&offer.log, probed).await?;
+        }
+        for action in actions {
             self.execute(action).await?;
         }
         if let Some(registration) = &self.registration {
@@ -186,6 +197,20 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                 (info.commit, info.lag_bytes) = (held, lag_bytes);
                 info.needs_after = info.needs_after.max(held);
             });
+        }
+        Ok(())
+    }
+
+    /// Sends an archiver the last clock entry up to `end`, which it may be unable to read from the log.
+    async fn send_stamp(&mut self, log: &LogOutline, end: Position) -> Result<(), CloseReason> {
+        if self
+            .subscriber
+            .as_ref()
+            .is_some_and(|(_, build)| build.reads_stamps)
+            && let Some(stamp) = find_stamp(&self.context.node.tail, log, end).await
+            && stamp.unix_ms.is_some()
+        {
+            self.send(wire::encode_stamp(stamp)).await?;
         }
         Ok(())
     }
@@ -343,32 +368,49 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
     }
 }
 
-/// The stamp of the log up to `end`, which is searched backwards in growing steps. `None` if the
-/// log no longer has the entries.
+/// The stamp of the log up to `end`, which is searched backwards in growing steps, and then in what
+/// the log remembers of its released entries. `None` if the log knows nothing up to `end`.
 async fn find_stamp(tail: &Tail, log: &LogOutline, end: Position) -> Option<Stamp> {
+    // No clock entry lies between this and `end`.
     let mut until = end;
     let mut count = 4;
     loop {
-        let index = Index(until.index.0.saturating_sub(count)).max(log.base.index);
-        let start = Position::new(log.epoch_at(index)?, index);
-        let mut stamp = Stamp::new(start);
-        let mut at = start;
-        while at.index < until.index {
-            let frames = tail.frames(at, Epoch(u64::MAX), until.index, APPEND_BYTES);
-            let encoded = wire::encode_entries(at, frames.await.ok()??.bytes);
-            let Ok(Packet::Reply(Reply::Entries { entries, .. })) = wire::decode(encoded) else {
-                return None;
-            };
-            at = Some(stamp.advance(at, &entries, until)).filter(|reached| *reached != at)?;
+        let (base, released) = tail.base_with_clock();
+        if let Some(clock) = released.filter(|_| (until.index..=end.index).contains(&base.index)) {
+            let (after, unix_ms) = (clock.after, Some(clock.unix_ms));
+            return Some(Stamp { after, unix_ms });
         }
         let searched = tail
-            .bytes_after(index)
+            .bytes_after(until.index)
             .saturating_sub(tail.bytes_after(end.index));
-        if stamp.unix_ms.is_some() || start == log.base || searched > ARCHIVE_STAMP_SEARCH_BYTES {
-            return (index < end.index).then_some(stamp);
+        if base.index >= until.index || searched > ARCHIVE_STAMP_SEARCH_BYTES {
+            return (until != end).then_some(Stamp::new(until));
         }
-        (until, count) = (start, count * 2);
+        let index = Index(until.index.0.saturating_sub(count)).max(base.index);
+        let start = Position::new(log.epoch_at(index)?, index);
+        match stamp_between(tail, start, until).await {
+            Some(stamp) if stamp.unix_ms.is_some() => return Some(stamp),
+            Some(_) => (until, count) = (start, count * 2),
+            // The entries were released meanwhile.
+            None if tail.base_with_clock().0 != base => {}
+            None => return None,
+        }
     }
+}
+
+/// The stamp of the entries after `start`, up to `end`. `None` if they cannot be read.
+async fn stamp_between(tail: &Tail, start: Position, end: Position) -> Option<Stamp> {
+    let mut stamp = Stamp::new(start);
+    let mut at = start;
+    while at.index < end.index {
+        let frames = tail.frames(at, Epoch(u64::MAX), end.index, APPEND_BYTES);
+        let encoded = wire::encode_entries(at, frames.await.ok()??.bytes);
+        let Ok(Packet::Reply(Reply::Entries { entries, .. })) = wire::decode(encoded) else {
+            return None;
+        };
+        at = Some(stamp.advance(at, &entries, end)).filter(|reached| *reached != at)?;
+    }
+    Some(stamp)
 }
 
 #[cfg(test)]

@@ -167,6 +167,7 @@ impl<O: Send + 'static> Connection<O> {
                 Packet::Request(..)
                 | Packet::BaseInfo(..)
                 | Packet::Losses(_)
+                | Packet::Stamp(_)
                 | Packet::Peer(_) => Err("it sent an unexpected message".into()),
             };
             passed.map_err(|error| Failure::unreachable(error.to_string()))?;

@@ -11,7 +11,7 @@ use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Positio
 
 use self::schema::{
     WireAccepted, WireAnnounce, WireBaseInfo, WireHeartbeat, WireKind, WirePacket, WirePing,
-    WireRefusal, WireState, WireSubscribe,
+    WireRefusal, WireStamp, WireState, WireSubscribe,
 };
 use crate::limits::FEED_TEXT_CHARS_MAX;
 use crate::peers::wire::{self as peer, WireError};
@@ -24,6 +24,8 @@ pub struct Build {
     pub interface: String,
     /// Its features and its highest format level.
     pub capabilities: Capabilities,
+    /// It is an archiver that reads [`Packet::Stamp`].
+    pub reads_stamps: bool,
 }
 
 /// A decoded feed message.
@@ -40,6 +42,8 @@ pub enum Packet {
     BaseInfo(BaseInfo, Option<Stamp>),
     /// To an archiver, before the end of a snapshot with losses: the number of lost parts.
     Losses(u64),
+    /// To an archiver, before its probe is accepted: the stamp of the log up to the probe's position.
+    Stamp(Stamp),
     /// A packet of the peer protocol other than entries.
     Peer(peer::Packet),
 }
@@ -93,6 +97,7 @@ fn introduction(cluster_id: &ClusterId, name: &str, build: &Build) -> WireSubscr
         interface: build.interface.clone(),
         features: build.capabilities.features.clone(),
         level_max: build.capabilities.level_max,
+        reads_stamps: build.reads_stamps,
         ..WireSubscribe::default()
     }
 }
@@ -161,6 +166,15 @@ pub fn encode_losses(count: u64) -> Bytes {
     finish(WireKind::Losses(count))
 }
 
+/// Encodes [`Packet::Stamp`].
+#[must_use]
+pub fn encode_stamp(stamp: Stamp) -> Bytes {
+    finish(WireKind::Stamp(WireStamp {
+        after: Some(stamp.after.into()),
+        unix_ms: stamp.unix_ms,
+    }))
+}
+
 fn encode_state(state: &SourceState) -> WireState {
     WireState {
         commit: state.commit.0,
@@ -207,6 +221,12 @@ pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
         }
         WireKind::CursorWanted(()) => return Ok(Packet::CursorWanted),
         WireKind::Losses(count) => return Ok(Packet::Losses(count)),
+        WireKind::Stamp(WireStamp { after, unix_ms }) => {
+            let after = after
+                .ok_or_else(|| invalid("the stamp's position is missing"))?
+                .into();
+            return Ok(Packet::Stamp(Stamp { after, unix_ms }));
+        }
         WireKind::Accepted(accepted) => Reply::Accepted {
             start: accepted.start.map(Into::into),
             state: decode_state(accepted.state)?,
@@ -285,6 +305,7 @@ fn decode_build(wire: &WireSubscribe) -> Build {
             features: wire.features.clone(),
             level_max: wire.level_max,
         },
+        reads_stamps: wire.reads_stamps,
     }
 }
 

@@ -6,7 +6,9 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
-use standby_store::log::{FrameContext, LogError, LogReader, encode_frame, frame_bytes};
+use standby_store::log::{
+    ClockEntry, FrameContext, LogError, LogReader, encode_frame, frame_bytes,
+};
 
 use super::log_thread_bytes;
 use crate::limits::TAIL_BYTES;
@@ -133,6 +135,12 @@ impl Tail {
     #[must_use]
     pub fn bytes_after(&self, index: Index) -> u64 {
         self.log.bytes_after(index)
+    }
+
+    /// The log's base, and the last clock entry up to it if that is known.
+    #[must_use]
+    pub fn base_with_clock(&self) -> (Position, Option<ClockEntry>) {
+        self.log.base_with_clock()
     }
 
     fn position_of(&self, index: Index) -> Option<Position> {

@@ -24,6 +24,10 @@ pub const WRITE_BUFFER_RETAINED_BYTES: usize = 1024 * 1024;
 /// Distance between two offsets in a segment's sparse index.
 pub const SPARSE_INDEX_BYTES: u64 = 64 * 1024;
 
+/// Number of clock entries that the log remembers for a truncation. They span about 100 s of writes or
+/// more. After a longer truncation, the last one is unknown until the next write.
+pub const RECENT_CLOCKS_MAX: usize = 1024;
+
 /// Minimum size of a read from a segment.
 pub const READ_CHUNK_BYTES: usize = 256 * 1024;
 

@@ -9,6 +9,7 @@ mod identity;
 mod on_create;
 mod repair;
 mod s3;
+mod short_log;
 mod standalone;
 
 use std::path::Path;

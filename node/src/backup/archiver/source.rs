@@ -127,8 +127,16 @@ impl Archiver {
         let end = end.position;
         // Without a stamp, the positions can still show a difference.
         let request = self.subscribe(stamp.map_or(end, |stamp| stamp.after), stamp.is_none());
-        let compared =
-            async { read_stamp(self.open(source, interface, &request).await?, stamp, end).await };
+        let compared = async {
+            let client = self.open(source, interface, &request).await?;
+            match (read_stamp(client, stamp, end).await?, stamp) {
+                (Likeness::Unknown, Some(archived)) if archived.unix_ms.is_some() => {
+                    let probe = self.subscribe(end, true);
+                    ask_for_stamp(self.open(source, interface, &probe).await?, archived).await
+                }
+                (likeness, _) => Ok(likeness),
+            }
+        };
         let compared =
             tokio::time::timeout(Duration::from_millis(ARCHIVE_COMPARE_MS), compared).await;
         match compared.unwrap_or_else(|_| Err(Failure::unreachable("reading its log timed out"))) {
@@ -211,6 +219,24 @@ async fn read_stamp(
                     return Ok(Likeness::Same);
                 }
             }
+            _ => {}
+        }
+    }
+}
+
+/// Compares the stamp of a source that has released the archive's last clock entry. `client` has sent a
+/// probe at the archive's end.
+///
+/// This proves as much as [`read_stamp`]. The source sends a stamp only if its log has that position
+/// and every entry after it, so none is missing. The stamp is its last clock entry up to there. A log
+/// that diverged earlier began a new term, whose first command follows a new clock entry, so its
+/// last clock entry has another time. A source that sends no stamp proves nothing.
+async fn ask_for_stamp(mut client: Client, archived: Stamp) -> Result<Likeness, Failure> {
+    loop {
+        match client.next().await? {
+            Packet::Stamp(stamp) if stamp == archived => return Ok(Likeness::Same),
+            Packet::Stamp(_) => return Ok(Likeness::Different),
+            Packet::Reply(Reply::Accepted { .. }) => return Ok(Likeness::Unknown),
             _ => {}
         }
     }

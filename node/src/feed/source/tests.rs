@@ -36,6 +36,7 @@ async fn first_reply(level: u32, cluster_id: Option<&str>) -> Reply {
     let build = Build {
         interface: "etcd".into(),
         capabilities: Capabilities::default(),
+        reads_stamps: false,
     };
     let (near, far) = tokio::io::duplex(64 << 10);
     let mut frames = Framed::new(near, codec(PEER_MESSAGE_BYTES));

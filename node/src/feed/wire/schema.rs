@@ -27,6 +27,16 @@ pub(super) struct WireSubscribe {
     pub features: Vec<String>,
     #[prost(uint32, tag = "10")]
     pub level_max: u32,
+    #[prost(bool, tag = "11")]
+    pub reads_stamps: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct WireStamp {
+    #[prost(message, optional, tag = "1")]
+    pub after: Option<WirePosition>,
+    #[prost(uint64, optional, tag = "2")]
+    pub unix_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -103,7 +113,7 @@ pub(super) struct WireRefusal {
 pub(super) struct WirePacket {
     #[prost(
         oneof = "WireKind",
-        tags = "64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75"
+        tags = "64, 65, 66, 67, 68, 69, 70, 71, 72, 73, 74, 75, 76"
     )]
     pub kind: Option<WireKind>,
 }
@@ -136,4 +146,7 @@ pub(super) enum WireKind {
     /// Needs the feature `losses`.
     #[prost(uint64, tag = "75")]
     Losses(u64),
+    /// Needs `reads_stamps` in the handshake.
+    #[prost(message, tag = "76")]
+    Stamp(WireStamp),
 }

@@ -11,6 +11,7 @@ fn build() -> Build {
     Build {
         interface: "etcd".into(),
         capabilities: Capabilities::own(),
+        reads_stamps: true,
     }
 }
 

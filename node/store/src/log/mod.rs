@@ -9,6 +9,7 @@
 //! disk.
 
 mod cache;
+mod clock;
 mod error;
 mod frame;
 mod open;
@@ -22,6 +23,7 @@ mod segment_pool;
 mod sync_mark;
 mod writer;
 
+pub use clock::ClockEntry;
 pub use error::{Damage, LogError};
 pub use frame::{
     FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, Frame, FrameContext, FrameError, decode_frame,

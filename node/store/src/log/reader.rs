@@ -11,6 +11,7 @@ use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
 
 use super::cache::Cache;
+use super::clock::ClockEntry;
 use super::error::LogError;
 use super::frame::{FRAME_HEADER_BYTES, FrameContext, FrameError, decode_frame, frame_bytes};
 use super::segment::Segment;
@@ -215,6 +216,15 @@ impl LogReader {
     #[must_use]
     pub fn base(&self) -> Position {
         self.state.read().base
+    }
+
+    /// The base, and the last clock entry up to it. That is unknown after a reset, and in the segments of
+    /// builds up to 0.8.0.
+    #[must_use]
+    pub fn base_with_clock(&self) -> (Position, Option<ClockEntry>) {
+        let state = self.state.read();
+        let first = state.segments.front();
+        (state.base, first.and_then(|first| first.clock_before))
     }
 
     /// The position of the last entry, synced or not, or the base if the log is empty.

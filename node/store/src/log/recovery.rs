@@ -5,8 +5,10 @@ pub(super) mod salvage;
 
 use std::sync::Arc;
 
-use standby_core::{Epoch, Index, Position};
+use bytes::Bytes;
+use standby_core::{Entry, EntryKind, Epoch, Index, Position};
 
+use super::clock::{ClockEntry, RecentClocks};
 use super::error::{Damage, LogError};
 use super::frame::{
     FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, frame_bytes,
@@ -35,6 +37,7 @@ pub(super) struct Scanned {
     pub base: Position,
     pub last: Position,
     pub epochs: Vec<(Epoch, Index)>,
+    pub clocks: RecentClocks,
     /// Segment files with no live entries or, in a damaged log, no usable ones.
     pub dead: Vec<LooseFile>,
     pub spares: Vec<LooseFile>,
@@ -57,6 +60,7 @@ impl Scanned {
             base: Position::START,
             last: Position::START,
             epochs: Vec::new(),
+            clocks: RecentClocks::default(),
             dead: Vec::new(),
             spares: Vec::new(),
             next_id: 1,
@@ -261,7 +265,10 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Res
             }
             continue;
         };
+        let clock_before = ClockEntry::read(candidate.file.as_ref(), header.context())
+            .map_err(LogError::io("read a segment"))?;
         if found.segments.is_empty() {
+            found.clocks = RecentClocks::following(clock_before);
             found.base = header.base;
             found.last = header.base;
         } else if found.last != header.base {
@@ -273,7 +280,7 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Res
             found.dead.push(loose);
             continue;
         }
-        let mut segment = Segment::new(header, candidate.file, candidate.size);
+        let mut segment = Segment::new(header, clock_before, candidate.file, candidate.size);
         read_segment(&mut segment, limit, found)?;
         found.segments.push(segment);
     }
@@ -310,6 +317,15 @@ fn read_segment(
             break;
         }
         known_durable = known_durable.max(frame.durable);
+        if frame.kind == EntryKind::Clock {
+            let bytes = scan.at(segment.end, FRAME_HEADER_BYTES + frame.payload)?;
+            let entry = Entry {
+                position: frame.position,
+                kind: frame.kind,
+                payload: Bytes::copy_from_slice(&bytes[FRAME_HEADER_BYTES..]),
+            };
+            found.clocks.record(found.last, &entry);
+        }
         segment.record_frame(
             frame.position.index,
             u32::try_from(frame.bytes).expect("the frame lies within the segment"),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use standby_core::{Epoch, Index, Position};
 
+use super::clock::ClockEntry;
 use super::frame::FrameContext;
 use crate::disk::DiskFile;
 
@@ -174,6 +175,8 @@ pub(crate) fn read_mark(file: &dyn DiskFile, context: FrameContext) -> io::Resul
 #[derive(Clone)]
 pub(crate) struct Segment {
     pub header: Header,
+    /// The last clock entry up to the segment's base, if it is known.
+    pub clock_before: Option<ClockEntry>,
     pub file: Arc<dyn DiskFile>,
     /// The file's length in bytes.
     pub size: u32,
@@ -184,9 +187,15 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    pub fn new(header: Header, file: Arc<dyn DiskFile>, size: u32) -> Self {
+    pub fn new(
+        header: Header,
+        clock_before: Option<ClockEntry>,
+        file: Arc<dyn DiskFile>,
+        size: u32,
+    ) -> Self {
         Self {
             header,
+            clock_before,
             file,
             size,
             end: FRAMES_START,

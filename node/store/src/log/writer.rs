@@ -13,6 +13,7 @@ use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
 use uuid::Uuid;
 
+use super::clock::RecentClocks;
 use super::error::{Damage, LogError};
 use super::frame::{FRAME_HEADER_BYTES, encode_frame, frame_bytes};
 use super::reader::State;
@@ -38,6 +39,7 @@ pub struct LogWriter {
     /// The offset recorded in the newest segment's mark.
     marked: u32,
     sync_mark: SyncMarkFile,
+    clocks: RecentClocks,
     poisoned: bool,
     damaged: Option<Damage>,
     /// Segment files after the damage, kept until the log is truncated or reset.
@@ -340,6 +342,7 @@ impl LogWriter {
         self.buffer = buffer;
         let mut state = self.state.write();
         for entry in entries {
+            self.clocks.record(state.last, entry);
             state.push(entry);
         }
         Ok(())
@@ -392,13 +395,20 @@ impl LogWriter {
             .rename(&spare_name(spare.id), &segment_name(id))
             .and_then(|()| self.disk.sync_dir())
             .map_err(LogError::io("rename a spare to a segment"))?;
-        header
-            .write(spare.file.as_ref())
+        if start_kind == StartKind::Reset {
+            self.clocks = RecentClocks::default();
+        }
+        let clock = self.clocks.truncate_after(base.index);
+        clock
+            .map_or(Ok(()), |clock| {
+                clock.write(spare.file.as_ref(), header.context())
+            })
+            .and_then(|()| header.write(spare.file.as_ref()))
             .and_then(|()| spare.file.sync())
             .map_err(LogError::io("write a segment's header"))?;
         (self.end, self.durable, self.marked) = (FRAMES_START, FRAMES_START, FRAMES_START);
         self.write_sync_mark(id, base.index)?;
-        Ok(Segment::new(header, spare.file, size))
+        Ok(Segment::new(header, clock, spare.file, size))
     }
 
     /// Rolls over to a new segment. The current one must be durable.

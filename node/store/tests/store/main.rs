@@ -5,6 +5,7 @@
 mod engine;
 mod kill;
 mod log;
+mod log_clock;
 mod log_damage;
 mod log_model;
 mod reclaim;

@@ -11,7 +11,8 @@ use standby_testkit::{Archiver, ClusterSpec, LoopbackCluster, Polling};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::support::{SMALL_SEGMENTS, binary, client, start};
+use crate::snapshot::SHORT_LOG;
+use crate::support::{SMALL_SEGMENTS, binary, client, start_with};
 use crate::workload::Workload;
 
 const TIMEOUT: Duration = Duration::from_mins(2);
@@ -171,23 +172,12 @@ pub async fn first_base(bucket: &Bucket) -> String {
 }
 
 /// An empty cluster with its first base backup, the archiver, and a client.
-///
-/// The nodes retain the default amount of log. An archiver that reconnects compares the log from its
-/// last clock entry on, so a much shorter one can cause a gap even if the archiver never lags.
 pub async fn archived<W: Workload>(
     bucket: &Bucket,
     nodes: usize,
     flags: &[&str],
 ) -> (LoopbackCluster, Archiver, W) {
-    begin_archiving(bucket, start::<W>(nodes).await, flags).await
-}
-
-/// Like [`archived`], for a cluster that is already running.
-pub async fn begin_archiving<W: Workload>(
-    bucket: &Bucket,
-    mut cluster: LoopbackCluster,
-    flags: &[&str],
-) -> (LoopbackCluster, Archiver, W) {
+    let mut cluster = start_with::<W>(nodes, &SHORT_LOG).await;
     cluster.enable_backups().await.expect("push");
     let writer = client::<W>(&cluster, 0).await;
     let archiver = bucket.archiver(&cluster, flags).await;

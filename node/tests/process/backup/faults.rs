@@ -36,9 +36,11 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
             .create(key, large_value(key))
             .await
             .expect("acknowledged");
+        // These nodes retain only 1 MiB of log for a lagging archiver, which would then have a gap.
+        archiver.catch_up(&cluster).await.expect("archived");
     }
-    archiver.catch_up(&cluster).await.expect("archived");
     let interrupted = loop {
+        archiver.catch_up(&cluster).await.expect("archived");
         let after = archiver.request_base().await.expect("requested");
         let begun = archiver.wait("a base backup", |report| {
             report.running_base.is_some() || report.base_covers_unix_ms >= after
@@ -66,10 +68,10 @@ async fn a_base_that_a_failover_interrupts_is_taken_again<W: Workload>() {
         take_over(&mut cluster, 0, 1).await;
     };
     assert!(!format!("{:?}", bucket.list("base")).contains(&interrupted));
-    let created = client::<W>(&cluster, 1)
-        .await
-        .create(24, large_value(24))
-        .await;
+    let mut writer = client::<W>(&cluster, 1).await;
+    // The log's stream may reconnect later than the base backup's.
+    archiver.catch_up(&cluster).await.expect("archived");
+    let created = writer.create(24, large_value(24)).await;
     created.expect("acknowledged");
     let report = archiver.catch_up(&cluster).await.expect("archived");
     assert_eq!(report.restorable.len(), 1, "{}", archiver.log());

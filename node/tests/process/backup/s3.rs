@@ -17,9 +17,9 @@ use standby_node::replication::unix_ms;
 use standby_testkit::s3::{BUCKET, S3Process, SECRET_KEY};
 use standby_testkit::{Archiver, LoopbackCluster, programs};
 
-use super::bucket::{Bucket, begin_archiving, eventually};
-use crate::snapshot::{SHORT_LOG, large_value, wait_released};
-use crate::support::{assert_holds, catch_up, contents, create_all, start, start_with};
+use super::bucket::{Bucket, archived, eventually};
+use crate::snapshot::{large_value, wait_released};
+use crate::support::{assert_holds, catch_up, contents, create_all, start};
 use crate::workload::{Workload, Zeo};
 
 const NO_RETENTION: [&str; 2] = ["--retention=0s", "--deletion-delay=0s"];
@@ -150,8 +150,7 @@ async fn zeo_outlives_an_absent_store_and_the_gap_is_reported() {
 /// B1: writes continue, and the log is released.
 async fn outlives_an_absent_store<W: Workload>() {
     let (mut server, bucket) = start_server().await;
-    let cluster = start_with::<W>(1, &SHORT_LOG).await;
-    let (cluster, archiver, mut writer) = begin_archiving::<W>(&bucket, cluster, &[]).await;
+    let (cluster, archiver, mut writer) = archived::<W>(&bucket, 1, &[]).await;
     server.stop().await.expect("stop");
     let mut middle = (0, 0);
     for key in 0..72 {

@@ -49,6 +49,7 @@ impl LogWriter {
             end,
             durable: FRAMES_START,
             sync_mark: SyncMarkFile::default(),
+            clocks: found.clocks,
             marked: FRAMES_START,
             poisoned: false,
             damaged: found.damaged,
