@@ -51,6 +51,8 @@ pub struct Progress {
     tip_sequence: u64,
     /// The cursor that a base backup has just set, so that there is no earlier log to mix with.
     fresh: Option<Cursor>,
+    /// A cursor, and how many sources in a row could not continue the log there.
+    lacking: Option<(Cursor, usize)>,
     /// The last log object that has vanished although a base backup leads to it.
     lost: Option<(Epoch, LogId)>,
     /// What a listing has taken from the latest state, until that can be restored again.
@@ -183,7 +185,7 @@ impl Progress {
     }
 
     /// Decides whether a source may continue the log at `at`, given how its log compares there and
-    /// at the [head](Self::head). Without proof, the archive gets a gap rather than a mix (B3).
+    /// at the [head](Self::head). Without proof, it counts as [released](Self::released) (B3).
     pub fn compared(&mut self, at: Cursor, here: Likeness, head: Likeness) -> Likeness {
         match (here, head) {
             (_, Likeness::Different) => {
@@ -192,10 +194,7 @@ impl Progress {
             }
             (Likeness::Same, Likeness::Same) => Likeness::Same,
             (Likeness::Unknown, _) if self.fresh == Some(at) => Likeness::Same,
-            _ => {
-                self.released(at);
-                Likeness::Unknown
-            }
+            _ => Likeness::Unknown,
         }
     }
 
@@ -240,7 +239,7 @@ impl Progress {
 
     /// Everything committed is archived.
     pub fn caught_up(&mut self, history: Epoch, tip: Tip) {
-        self.tip = Some((history, tip));
+        (self.tip, self.lacking) = (Some((history, tip)), None);
     }
 
     /// Names the latest tip for its upload, unless the archive has it.
@@ -272,11 +271,19 @@ impl Progress {
         self.add(|catalog| _ = catalog.history_mut(history).tips.insert(id));
     }
 
-    /// The source has released the entries after `at` (B1).
-    pub fn released(&mut self, at: Cursor) {
+    /// A source has released the entries after `at` (B1). Returns whether the archive gets a gap there.
+    /// The `sources` are asked in turn, so each has been tried once that many have answered so.
+    pub fn released(&mut self, at: Cursor, sources: usize) -> bool {
+        let earlier = self.lacking.take().filter(|(cursor, _)| *cursor == at);
+        let answers = earlier.map_or(0, |(_, answers)| answers) + 1;
+        if answers < sources {
+            self.lacking = Some((at, answers));
+            return false;
+        }
         if self.cursor == Some(at) {
             (self.cursor, self.is_diverged) = (self.next_start(Some(at.position.index)), false);
         }
+        true
     }
 
     /// The source's log does not contain `at`.

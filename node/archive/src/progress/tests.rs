@@ -55,12 +55,12 @@ fn the_log_starts_with_the_first_base_and_counts_once_one_is_complete() {
 #[test]
 fn released_log_is_a_gap_only_if_no_later_base_continues() {
     let mut progress = listed(catalog(&[10, 30], &[(11, 20), (31, 40)]));
-    progress.released(cursor(0, 20));
+    progress.released(cursor(0, 20), 1);
     assert_eq!(
         (progress.cursor(), progress.has_gap()),
         (Some(cursor(0, 40)), false)
     );
-    progress.released(cursor(0, 40));
+    progress.released(cursor(0, 40), 1);
     assert_eq!(
         (progress.base_due(0, NOW_MS), progress.has_gap()),
         (Some(Cause::Unanchored), true)
@@ -82,6 +82,22 @@ fn released_log_is_a_gap_only_if_no_later_base_continues() {
         (progress.complete_until_ms(), progress.has_gap()),
         (999, false)
     );
+}
+
+#[test]
+fn released_log_is_a_gap_only_after_every_source_was_asked() {
+    let mut progress = listed(catalog(&[10], &[]));
+    let ask_two = |progress: &mut Progress, index| {
+        assert!((0..2).all(|_| !progress.released(cursor(0, index), 3)));
+        assert!(!progress.has_gap());
+    };
+    ask_two(&mut progress, 10);
+    let (index, unix_ms) = (Index(10), 100);
+    progress.caught_up(Epoch(0), Tip { index, unix_ms });
+    ask_two(&mut progress, 10);
+    progress.log_uploaded(cursor(0, 10), log(11, 20), 1);
+    ask_two(&mut progress, 20);
+    assert!(progress.released(cursor(0, 20), 3) && progress.has_gap());
 }
 
 #[test]
@@ -197,6 +213,9 @@ fn b3_a_gap_is_filled_only_by_a_source_that_matches_on_both_sides() {
     ] {
         let mut progress = listed(catalog(&[10, 30], &[(11, 20), (31, 40)]));
         assert_eq!(progress.compared(cursor(0, 20), here, head), verdict);
+        if verdict == Unknown {
+            progress.released(cursor(0, 20), 1);
+        }
         assert_eq!(progress.cursor(), Some(cursor(0, next)));
         assert!(
             begin(&mut progress, 0, 39).is_err(),

@@ -50,7 +50,7 @@ impl Archiver {
                 return self.upload_tip().await;
             };
             let result = self.stream_log(&archive, source, cursor).await;
-            if self.update(|state| state.source.take()).is_some() {
+            if self.update(|state| state.source.take()).is_some() || result.is_ok() {
                 retries.reset();
             }
             if let Err(error) = result {
@@ -115,10 +115,24 @@ impl Archiver {
                 ))
             }
             Likeness::Unknown => {
-                tracing::warn!(after = %cursor.position, "no log is left to compare with the source's, so the archive has a gap");
-                Ok(None)
+                let why = "no log is left to compare with the source's";
+                self.released(source, cursor, why).map(|()| None)
             }
         }
+    }
+
+    /// Leaves a gap after `at`, or fails so that the next source is asked first.
+    fn released(&self, source: &Source, at: Cursor, why: &str) -> Result<()> {
+        let is_gap = self.update(|state| {
+            // The next attempt must not start over with the first source.
+            state.source = None;
+            state.progress.released(at, state.sources.len())
+        });
+        if !is_gap {
+            return Err(source_error(source, &Failure::unreachable(why)));
+        }
+        tracing::warn!(after = %at.position, "{why}, so the archive has a gap");
+        Ok(())
     }
 
     /// Records in the store until when the archive is complete.
@@ -206,9 +220,9 @@ impl Stream<'_> {
         match reply {
             Reply::Accepted { start: None, .. } | Reply::Released => {
                 self.upload().await;
-                let at = self.batch.start();
-                tracing::warn!(after = %at.position, "the source no longer has the log, so the archive has a gap");
-                self.archiver.update(|state| state.progress.released(at));
+                let why = "the source no longer has the log";
+                self.archiver
+                    .released(&self.source, self.batch.start(), why)?;
                 return Ok(false);
             }
             Reply::Accepted { start, .. } if start == Some(self.batch.start().position) => {

@@ -8,8 +8,9 @@ use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_core::{Entry, Position};
 use standby_store::log::{Log, LogOptions};
 
+use super::bucket::{Bucket, archived};
 use super::standalone::{Standalone, terminate};
-use crate::support::{assert_holds, create_all};
+use crate::support::{assert_holds, catch_up, create_all, shut_down};
 use crate::workload::Workload;
 
 for_each_interface!(a_released_log_leaves_a_gap_only_if_an_entry_is_missing);
@@ -33,15 +34,15 @@ fn release_log(data_dir: &Path) -> Position {
 }
 
 async fn a_released_log_leaves_a_gap_only_if_an_entry_is_missing<W: Workload>() {
-    for (archived, ranges) in [(3, 1), (2, 2)] {
+    for (seen, ranges) in [(3, 1), (2, 2)] {
         let setup = Standalone::new();
         let (node, mut writer) = setup.node::<W>("data").await;
         let archiver = setup.archiver(&["--interval=50ms"]);
         setup.settle().await;
-        create_all(&mut writer, 0..archived).await;
+        create_all(&mut writer, 0..seen).await;
         setup.settle().await;
         terminate(archiver).await;
-        create_all(&mut writer, archived..3).await;
+        create_all(&mut writer, seen..3).await;
         drop(writer);
         terminate(node).await;
         release_log(&setup.bucket.scratch("data"));
@@ -92,4 +93,34 @@ async fn a_released_log_of_another_history_does_not_continue_the_archive() {
     setup.wait_logged(ARCHIVE_CONFLICT, 1).await;
     terminate(archiver).await;
     assert_eq!(setup.catalog().await, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_entries_that_one_node_has_released_are_archived_from_another() {
+    let bucket = Bucket::new();
+    let (mut cluster, mut archiver, mut writer) = archived::<Client>(&bucket, 2, &[]).await;
+    let mut sources = Vec::new();
+    archiver
+        .configure(|config| sources.append(&mut config.sources))
+        .await;
+    let idle = archiver.wait("no source", |report| report.source.is_empty());
+    idle.await.expect("reported");
+    create_all(&mut writer, 0..3).await;
+    catch_up(&cluster, 1).await;
+    shut_down(&mut cluster, 1);
+    release_log(cluster.node(1).data_dir());
+    cluster.start_node(1).await.expect("restart");
+    create_all(&mut writer, 3..5).await;
+    catch_up(&cluster, 1).await;
+
+    sources.reverse();
+    archiver.configure(|config| config.sources = sources).await;
+    let report = archiver.catch_up(&cluster).await.expect("archived");
+    assert_eq!(
+        (report.restorable.len(), report.bases.len()),
+        (1, 1),
+        "{}",
+        archiver.log()
+    );
+    assert_holds::<Client>(&bucket.restore::<Client>(&[], 1).await, 0, 5).await;
 }
