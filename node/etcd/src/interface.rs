@@ -1,12 +1,12 @@
 //! etcd v3 as an [`Interface`] of the node process.
 
 mod clients;
-mod compaction;
+pub(crate) mod compaction;
 mod import;
 mod listen;
 mod options;
 mod quota;
-mod retention;
+pub(crate) mod retention;
 mod startup;
 mod unpack;
 

@@ -5,16 +5,20 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use standby_interface::Role;
+use standby_interface::{Replication, Role};
 use tokio::time::MissedTickBehavior;
 
-use super::Log;
 use super::retention::Retention;
 use crate::limits::{
     COMPACTION_BACKOFF_CHECKS_MAX, COMPACTION_CHECK_MS, COMPACTION_REVISIONS_INTERVAL_MS,
     COMPACTION_SAMPLES,
 };
 use crate::services::node::Node;
+use crate::state::Outcome;
+
+/// Without a configured retention, history may fill this much of the quota. The quota's alert and
+/// the automatic expansion of volumes both begin at 80 %, and history alone must cause neither.
+const SPARE_HISTORY_QUOTA_PERCENT: u64 = 75;
 
 /// Periodic samples of the current revision, oldest first.
 #[derive(Default)]
@@ -69,9 +73,19 @@ impl CompactionBackoff {
     }
 }
 
+/// Whether to compact all but the recent history. A configured retention is a promise to clients, so it
+/// is cut only after the alert has warned that it does not fit.
+fn is_short_of_space<R: Replication<Outcome>>(node: &Node<R>, retention: Retention) -> bool {
+    let view = node.view();
+    let is_reached = |quota: u64| view.counted_bytes() >= quota / 100 * SPARE_HISTORY_QUOTA_PERCENT;
+    view.needs_compaction()
+        || (matches!(retention, Retention::UntilNearQuota(_))
+            && node.quota_bytes().is_some_and(is_reached))
+}
+
 /// Compacts according to `retention`. Every node samples revisions, so that a new primary can
 /// continue where the old one stopped.
-pub(super) async fn compact(node: Node<Log>, retention: Retention) {
+pub(crate) async fn compact<R: Replication<Outcome>>(node: Node<R>, retention: Retention) {
     let sample_interval_ms = match retention {
         Retention::All => return,
         Retention::UntilNearQuota(ms) | Retention::Milliseconds(ms) => {
@@ -101,7 +115,7 @@ pub(super) async fn compact(node: Node<Log>, retention: Retention) {
                 // Canceling watches is better than refusing writes.
                 if !node.is_near_quota() || node.role().role != Role::Primary {
                     backoff = CompactionBackoff::default();
-                    samples.recent().filter(|_| view.needs_compaction())
+                    samples.recent().filter(|_| is_short_of_space(&node, retention))
                 } else if keys < keys_before {
                     // Someone is making room, and only a compaction that includes the deletions frees it.
                     backoff = CompactionBackoff::default();

@@ -8,11 +8,11 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// How much history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retention {
+pub(crate) enum Retention {
     /// Keep everything until a client compacts.
     All,
-    /// Keep everything until the state nears its quota; then keep at most about a fifth of this
-    /// many milliseconds.
+    /// Keep everything until the state takes three quarters of its quota; then keep at most about a
+    /// fifth of this many milliseconds.
     UntilNearQuota(u64),
     /// Keep this many milliseconds, or less when the state nears its quota.
     Milliseconds(u64),

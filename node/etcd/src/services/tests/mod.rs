@@ -2,6 +2,7 @@
 
 mod alarms;
 mod auth;
+mod compaction;
 mod kv;
 mod lease;
 mod memory;
