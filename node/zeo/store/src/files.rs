@@ -77,6 +77,9 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Removes all blobs.
     fn remove_blobs(&self) -> io::Result<()>;
 
+    /// Removes the directories that no longer lead to a blob. One that cannot be removed stays.
+    fn remove_empty_directories(&self) {}
+
     /// Lists the record files and stages.
     fn list(&self) -> io::Result<Vec<FileName>>;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use standby_store::disk::disk_space;
 
 use super::{File, FileName, FileSystem, blob_path};
@@ -25,6 +25,8 @@ const LAYOUT: &str = "bushy";
 const LAWN: &str = "lawn";
 /// Clients that share the blob directory write uncommitted blobs here, and expect it to exist.
 const CLIENT_TEMPORARY_DIR: &str = "tmp";
+/// The levels of directories above an object's own: one for each byte of an oid but the last.
+const SHARED_LEVELS: u32 = 7;
 
 /// A [`FileSystem`] on disk.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub struct Directory {
     external_blobs: bool,
     /// Whether some blobs have flat names. Held for writing while blobs are renamed.
     flattened: RwLock<bool>,
+    /// Held while a blob's directories are created and still empty, and to remove one that objects share.
+    linking: Mutex<()>,
 }
 
 impl Directory {
@@ -48,6 +52,7 @@ impl Directory {
             blobs: blob_dir.map_or_else(|| root.join("blobs"), Path::to_owned),
             external_blobs: blob_dir.is_some(),
             flattened: RwLock::new(false),
+            linking: Mutex::new(()),
         };
         for path in [&directory.records, &directory.stages, &directory.blobs] {
             if !path.is_dir() {
@@ -176,7 +181,24 @@ impl Directory {
         path.ancestors().skip(1).take_while(inside)
     }
 
+    /// Removes the empty directories in the `levels` below `parent`, deepest first. The kernel refuses to
+    /// remove any other. An object's own directory is left to [`FileSystem::remove`], because a client that
+    /// shares the blobs creates it before it uploads.
+    fn remove_empty_below(&self, parent: &Path, levels: u32) {
+        for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
+            let is_dir = entry.file_type().is_ok_and(|kind| kind.is_dir());
+            if is_dir && entry.file_name().to_string_lossy().starts_with("0x") {
+                if levels > 1 {
+                    self.remove_empty_below(&entry.path(), levels - 1);
+                }
+                let _linking = self.linking.lock();
+                let _ = fs::remove_dir(entry.path());
+            }
+        }
+    }
+
     fn link_once(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let _linking = self.linking.lock();
         to.parent().map_or(Ok(()), fs::create_dir_all)?;
         if self.external_blobs {
             return external::install(from, to);
@@ -251,6 +273,10 @@ impl FileSystem for Directory {
             }
         }
         Ok(())
+    }
+
+    fn remove_empty_directories(&self) {
+        self.remove_empty_below(&self.blobs, SHARED_LEVELS);
     }
 
     fn list(&self) -> io::Result<Vec<FileName>> {

@@ -12,7 +12,7 @@ use crate::meta::{PackPoint, Summary};
 use crate::store::Store;
 
 enum Phase {
-    /// Remove dead revisions from the index, and their blobs.
+    /// Remove dead revisions from the index, their blobs, and the directories that are then empty.
     Prune(Prune),
     /// Reclaim their space in the record files.
     Rewrite(Vec<Group>),
@@ -53,6 +53,7 @@ impl Compaction {
                     *count = objects + count.saturating_sub(self.start.objects);
                     writer.publish()?;
                     drop(writer);
+                    store.shared.files.remove_empty_directories();
                     self.phase = Phase::Rewrite(rewrite::plan(&store.shared, pack.tid));
                 }
             }

@@ -56,6 +56,22 @@ fn a_blob_that_is_in_place_is_not_written() {
 }
 
 #[test]
+fn the_directories_that_clients_need_are_not_removed_although_empty() {
+    let root = tempfile::tempdir().unwrap();
+    let files = open(root.path()).unwrap();
+    let site = root.path().join("site");
+    let upload = site.join(blob_path(Oid(1), Tid(1))).with_file_name("");
+    let (unused, elsewhere) = (site.join("0x01/0x00"), root.path().join("elsewhere/0x00"));
+    for dir in [&upload, &unused, &elsewhere] {
+        fs::create_dir_all(dir).unwrap();
+    }
+    std::os::unix::fs::symlink(root.path().join("elsewhere"), site.join("0x02")).unwrap();
+    files.remove_empty_directories();
+    assert!(!site.join("0x01").exists());
+    assert!(upload.is_dir() && site.join("tmp").is_dir() && elsewhere.is_dir());
+}
+
+#[test]
 fn a_blob_stays_whole_until_its_replacement_is_complete() {
     let root = tempfile::tempdir().unwrap();
     let path = write_blob(root.path(), Oid(1), Tid(1), b"old");

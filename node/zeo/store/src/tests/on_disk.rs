@@ -12,7 +12,10 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::model::{Model, blob, iterated, put};
 use super::node::{replay, resync};
-use crate::{Directory, HOT_KEYS_FROM, Load, Salvage, StoreOptions, ZeoState, blob_path};
+use crate::{
+    Directory, FileName, FileSystem as _, HOT_KEYS_FROM, Load, Salvage, StoreOptions, ZeoState,
+    blob_path,
+};
 
 fn open(root: &Path) -> ZeoState {
     let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
@@ -235,6 +238,49 @@ fn an_index_is_rebuilt_around_a_damaged_frame() {
         }
         assert_eq!(std::fs::read(&file).unwrap(), bytes);
     }
+}
+
+#[test]
+fn a_pack_removes_the_empty_blob_directories() {
+    let root = tempfile::tempdir().unwrap();
+    let mut model = Model::default();
+    let mut state = open(root.path());
+    let shared = root.path().join("blobs/0x00/0x00/0x00/0x00/0x00/0x00");
+    // An earlier pack has left this one.
+    std::fs::create_dir_all(shared.join("0x09")).unwrap();
+    let garbage = [0x100, 0x101, 0x200, 0x300, 0x1_0000];
+    let writes: Vec<_> = garbage.iter().map(|oid| blob(*oid, vec![1; 10])).collect();
+    let tid = model.commit(&[writes, vec![blob(0x301, vec![2; 10])]].concat());
+    model.pack(tid, &garbage);
+    replay(&mut state, &model).unwrap();
+    wait_until(|| !state.reader().info().compacting);
+    let kept = root.path().join("blobs").join(blob_path(Oid(0x301), tid));
+    assert_eq!(std::fs::read(&kept).unwrap(), [2; 10]);
+    for dir in kept.ancestors().skip(1).take(8) {
+        assert_eq!(dir.read_dir().unwrap().count(), 1, "{}", dir.display());
+    }
+}
+
+#[test]
+fn a_blob_is_linked_while_empty_directories_are_removed() {
+    let root = tempfile::tempdir().unwrap();
+    let files = Directory::open(root.path(), None).unwrap();
+    let (stage, blob) = (FileName::Stage(1), FileName::Blob(Oid(1), Tid(1)));
+    files.create(stage).unwrap();
+    std::thread::scope(|scope| {
+        let commits = scope.spawn(|| {
+            for _ in 0..300 {
+                files.link(stage, blob).unwrap();
+                files.open(blob).unwrap();
+                files.remove(blob).unwrap();
+            }
+        });
+        while !commits.is_finished() {
+            files.remove_empty_directories();
+        }
+    });
+    files.remove_empty_directories();
+    assert!(!root.path().join("blobs/0x00").exists());
 }
 
 #[test]
