@@ -63,10 +63,18 @@ pub enum TlsError {
 }
 
 impl TlsError {
-    /// Logs a failed handshake. Idle connections time out by the hundred, so a timeout is
-    /// logged only at debug level.
+    /// Whether the peer only closed the connection, as a health check, an MTU probe or a process that
+    /// exits does.
+    #[must_use]
+    pub fn is_disconnect(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        matches!(self, Self::Handshake(error) if matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof))
+    }
+
+    /// Logs a failed handshake. A disconnect is routine, and idle connections time out by the hundred,
+    /// so both are logged only at debug level.
     pub fn log(&self, message: &str) {
-        if matches!(self, Self::Slow(_)) {
+        if self.is_disconnect() || matches!(self, Self::Slow(_)) {
             tracing::debug!(error = %self, "{message}");
         } else {
             tracing::warn!(error = %self, "{message}");

@@ -1,7 +1,6 @@
 //! The feed port. It is open while the operator has configured a feed, so that adding the first
 //! replica group restarts no pod. It admits the cluster's nodes and the listed sites.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +21,7 @@ use crate::limits::{
     PEER_WARNING_EVERY_MS,
 };
 use crate::peers::network::Accept;
-use crate::tls::{CertifiedSite, TlsError};
+use crate::tls::CertifiedSite;
 
 /// Opens and closes the port as the settings come and go.
 pub(super) async fn run<O: Send + 'static>(context: Arc<FeedContext<O>>) {
@@ -93,12 +92,7 @@ async fn serve<O: Send + 'static>(
         let limit = Duration::from_micros(DIAL_TIMEOUT.0);
         match timeout(limit, tls.accept_feed(&mut stream)).await {
             Ok(Ok((stream, site))) => admit(context, stream, site, slot, subscribers).await,
-            // A load balancer's health check.
-            Ok(Err(TlsError::Handshake(error)))
-                if matches!(
-                    error.kind(),
-                    ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
-                ) => {}
+            Ok(Err(error)) if error.is_disconnect() => {}
             Ok(Err(error)) => warn(context, &error.to_string()),
             Err(_) => return,
         }

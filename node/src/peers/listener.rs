@@ -1,7 +1,6 @@
 //! Accepts followers on the peer port. A peer must present a node certificate of this cluster; a
 //! client certificate is rejected.
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,15 +72,6 @@ async fn serve<O, S>(
         Some(Ok((stream, names))) => {
             let connection = connection::run(context, stream, false, Some(names), endpoints);
             run_in_slot(slots, connection).await;
-        }
-        // MTU probes end like this if their node exits, or if this one was stopped for a while.
-        Some(Err(TlsError::Handshake(error)))
-            if matches!(
-                error.kind(),
-                ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
-            ) =>
-        {
-            tracing::debug!(%error, "a peer closed its connection during the handshake");
         }
         Some(Err(error)) => error.log("rejected a peer connection"),
         None => {}

@@ -42,6 +42,7 @@ mod released_data;
 mod repair;
 mod resources;
 mod rewind;
+mod routine;
 mod scrub;
 mod selftest;
 mod snapshot;
