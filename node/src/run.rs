@@ -33,7 +33,7 @@ use crate::feed::FeedContext;
 use crate::interfaces::{Etcd, Zeo};
 use crate::limits::{
     BLOCKING_THREADS_MAX, BLOCKING_THREADS_MIN, DRAIN_MS, MEMORY_PER_BLOCKING_THREAD_BYTES,
-    MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS,
+    MEMORY_PER_WORKER_BYTES, QUIESCE_MS, SHUTDOWN_SWITCHOVER_MS, STATUS_TIMEOUT_MS,
 };
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, loss_probe, mtu_probe, views};
@@ -464,16 +464,26 @@ impl<I: Interface> Engine<I> {
             // Drop the result immediately, because it holds the role's lock.
             let in_time = tokio::time::timeout(limit, replaced).await.is_ok();
             if !in_time {
-                tracing::warn!(
-                    waited_ms = SHUTDOWN_SWITCHOVER_MS,
-                    "timed out waiting for a switchover"
-                );
+                let waited_ms = SHUTDOWN_SWITCHOVER_MS;
+                if self.is_last_node().await {
+                    tracing::info!(waited_ms, "no other node is left to switch over to");
+                } else {
+                    tracing::warn!(waited_ms, "timed out waiting for a switchover");
+                }
                 return;
             }
         }
         // Even a node without clients may still get new ones from a Service.
         tokio::time::sleep(Duration::from_millis(config.service_delay_ms)).await;
         self.interface.before_exit().await;
+    }
+
+    /// Whether no follower is connected, as in a cluster that has one node or is being deleted.
+    async fn is_last_node(&self) -> bool {
+        let (reply, status) = tokio::sync::oneshot::channel();
+        self.send(Command::Status(reply));
+        let status = tokio::time::timeout(Duration::from_millis(STATUS_TIMEOUT_MS), status).await;
+        matches!(status, Ok(Ok(status)) if status.peers.iter().all(|peer| peer.session.is_none()))
     }
 
     async fn shut_down(&self, tasks: &TaskTracker, shutdown: &CancellationToken) {
