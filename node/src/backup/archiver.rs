@@ -4,13 +4,14 @@
 
 mod base;
 mod control;
+mod failure_log;
 mod log;
 mod options;
 mod source;
 mod upkeep;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use standby_archive::retention::Now;
@@ -20,6 +21,7 @@ use standby_core::feed::Source;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::failure_log::{FailureLog, Line};
 pub use self::options::Options;
 use super::outcome::Outcome;
 use super::{process_error, termination};
@@ -50,6 +52,8 @@ struct State {
     base_after_ms: u64,
     /// The latest failure of each [`Task`] that is failing.
     failures: [Option<Error>; 3],
+    /// What was logged of each.
+    failure_logs: [FailureLog; 3],
     /// The node whose log is being archived.
     source: Option<String>,
     lag_bytes: u64,
@@ -180,12 +184,16 @@ impl Archiver {
     /// Records whether a task is failing, and logs each change of its reason.
     fn set_failure(&self, task: Task, failure: Option<Error>) {
         let reason = failure.as_ref().map(|error| error.reason);
-        let before = self
-            .update(|state| std::mem::replace(&mut state.failures[task as usize], failure.clone()));
-        match failure {
-            _ if before.map(|error| error.reason) == reason => {}
-            Some(error) => tracing::error!(?task, reason, %error, "archiving fails"),
-            None => tracing::info!(?task, "archiving works again"),
+        let line = self.update(|state| {
+            state.failures[task as usize].clone_from(&failure);
+            state.failure_logs[task as usize].record(reason, Instant::now())
+        });
+        let error = failure.map(tracing::field::display);
+        match line {
+            None => {}
+            Some(Line::Waiting) => tracing::info!(?task, reason, error, "waiting for a source"),
+            Some(Line::Failing) => tracing::error!(?task, reason, error, "archiving fails"),
+            Some(Line::Working) => tracing::info!(?task, "archiving works again"),
         }
     }
 
