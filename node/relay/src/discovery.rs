@@ -12,26 +12,44 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::address::{NodeAddress, Seed};
 use crate::limits::{
-    LOOKUP_INTERVAL, LOOKUP_INTERVAL_SEARCHING, LOOKUP_TIMEOUT, NODES_FILE_BYTES_MAX,
-    NODES_FILE_INTERVAL,
+    LOOKUP_INTERVAL, LOOKUP_INTERVAL_SEARCHING, LOOKUP_START_GRACE, LOOKUP_TIMEOUT,
+    NODES_FILE_BYTES_MAX, NODES_FILE_INTERVAL,
 };
 use crate::state::State;
 
+/// The outcome of a lookup. Only its changes are logged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lookup {
+    Resolved,
+    /// The name has never resolved, as is normal while a new cluster's pods start.
+    Awaited,
+    Failed,
+}
+
 /// Keeps resolving the seed with this index.
 pub async fn run(state: Arc<State>, index: usize, seed: Seed) {
-    let mut failing = false;
+    let grace_end = Instant::now() + LOOKUP_START_GRACE;
+    let mut last = None;
     loop {
         let found = resolve(&seed).await;
+        let outcome = match (&found, last) {
+            (Ok(_), _) => Lookup::Resolved,
+            (_, None | Some(Lookup::Awaited)) if Instant::now() < grace_end => Lookup::Awaited,
+            _ => Lookup::Failed,
+        };
         match &found {
             Ok(addresses) => state.resolved(index, addresses),
-            Err(_) if failing => {}
+            Err(_) if last == Some(outcome) => {}
+            Err(error) if outcome == Lookup::Awaited => {
+                tracing::info!(host = seed.host, %error, "cannot resolve --nodes yet");
+            }
             Err(error) => tracing::warn!(
                 host = seed.host,
                 %error,
                 "cannot resolve --nodes; retrying, and keeping the known addresses"
             ),
         }
-        failing = found.is_err();
+        last = Some(outcome);
         let due = Instant::now() + LOOKUP_INTERVAL;
         sleep(LOOKUP_INTERVAL_SEARCHING).await;
         while state.metrics().has_primary && Instant::now() < due {

@@ -114,6 +114,8 @@ pub const ISOLATED_AFTER: Duration = Duration::from_millis(HOLD_DEFAULT_MS as u6
 pub const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between DNS lookups while no primary is known.
 pub const LOOKUP_INTERVAL_SEARCHING: Duration = Duration::from_millis(500);
+/// How long after the start a name may not exist yet. DNS caches that answer for up to 30 s.
+pub const LOOKUP_START_GRACE: Duration = Duration::from_mins(1);
 /// Timeout for a DNS lookup, including the resolver's own retries.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Threads for DNS lookups and for reading `--nodes-file`.

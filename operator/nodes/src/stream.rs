@@ -209,7 +209,9 @@ impl Task {
                 Ok(()) => debug!("the session was closed"),
                 Err(error) => {
                     let message = error.to_string();
-                    if self.session.is_established() || last_error != message {
+                    // Every pod refuses connections until its node listens. The next line reports that.
+                    let is_new = self.session.is_established() || last_error != message;
+                    if is_new && !error.is_refused() {
                         warn!(error = %message, "no session with the node");
                         last_error = message;
                     }

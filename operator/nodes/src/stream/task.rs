@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tracing::{Instrument, info_span, warn};
+use tracing::{Instrument, info, info_span, warn};
 
 use super::pacing::Pacing;
 use super::{SessionError, StreamConfig, Target, connection};
@@ -118,11 +118,16 @@ impl<R: TaskReport> Task<R> {
                 last_error.clear();
                 self.shared.wake.notify_one();
             }
-            if let Err(error) = ended.map_err(|error| error.to_string())
-                && error != last_error
+            if let Err(error) = ended
+                && error.to_string() != last_error
             {
-                warn!(%error, "no session with the {}", R::TASK);
-                last_error = error;
+                // Every pod refuses connections until its program listens.
+                if error.is_refused() {
+                    info!("the {} refuses connections", R::TASK);
+                } else {
+                    warn!(%error, "no session with the {}", R::TASK);
+                }
+                last_error = error.to_string();
             }
             tokio::time::sleep(ms(TASK_RETRY_MS)).await;
         }

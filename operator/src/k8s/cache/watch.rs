@@ -19,7 +19,7 @@ use tokio::sync::broadcast;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::parsed::{Parsed, without_unreadable};
 use super::prune::Prune;
@@ -97,6 +97,14 @@ fn is_overloaded(error: &watcher::Error) -> bool {
     const TOO_MANY_REQUESTS: u16 = 429;
     matches!(error, watcher::Error::WatchStartFailed(kube::Error::Api(status))
         if status.code == TOO_MANY_REQUESTS)
+}
+
+/// Whether the API server is still filling its cache, which it does at the first request for a new CRD.
+fn is_initializing(error: &watcher::Error) -> bool {
+    matches!(error,
+        watcher::Error::InitialListFailed(kube::Error::Api(status))
+        | watcher::Error::WatchStartFailed(kube::Error::Api(status))
+        if status.message.contains("storage is (re)initializing"))
 }
 
 /// Whether listing is forbidden, as it is once a namespace has been deleted along with the
@@ -245,6 +253,10 @@ impl Watch<'_> {
                         listed();
                         sync.done();
                         Some(Change::Everything)
+                    }
+                    Err(error) if is_initializing(error) => {
+                        info!(kind = %K::kind(&()), "the API server's cache is not ready; retrying");
+                        None
                     }
                     Err(error) => {
                         if is_forbidden(error) {
