@@ -18,7 +18,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # The upgrade tests build the released commits.
@@ -39,7 +39,7 @@ jobs:
     continue-on-error: ${{ github.ref_type == 'tag' }}
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: EmbarkStudios/cargo-deny-action@v2
@@ -49,13 +49,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
         with:
           cache: fuzz
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: node/fuzz/corpus
           key: corpus-${{ github.run_id }}
@@ -74,7 +74,7 @@ jobs:
           done
           exit "$status"
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: crashes
           path: node/fuzz/artifacts

@@ -1,14 +1,17 @@
 name: Release
 
+# A tag tests and publishes. A run that is started by hand does everything else, and publishes nothing.
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
   test:
+    if: github.event_name == 'push'
     uses: ./.github/workflows/nightly.yaml
 
   # Natively, because jemalloc and ring need a C compiler for the target.
@@ -17,86 +20,96 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - {arch: amd64, runner: ubuntu-24.04, target: x86_64-unknown-linux-gnu}
-          - {arch: arm64, runner: ubuntu-24.04-arm, target: aarch64-unknown-linux-gnu}
+          - {arch: amd64, runner: ubuntu-24.04}
+          - {arch: arm64, runner: ubuntu-24.04-arm}
     runs-on: ${{ matrix.runner }}
-    # No test has run on arm64. If it does not compile, the release has amd64 alone.
+    # No test has run on arm64 hardware. If it does not compile, the release has amd64 alone.
     continue-on-error: ${{ matrix.arch != 'amd64' }}
     timeout-minutes: 90
-    env:
-      TARGET: ${{ matrix.target }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - name: Install Rust
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal
       - name: Compile static binaries
-        env:
-          RUSTFLAGS: -C target-feature=+crt-static
+        run: docker build -f operator/Dockerfile --target binaries --output binaries .
+      - name: Check that they start, and have the version of the chart and the tag
         run: |
-          cargo build --locked --release --target "$TARGET" -p standby-operator -p standby-node -p standby-kubectl
-          mkdir binaries
-          cp "target/$TARGET/release"/{standby-operator,standby-node,kubectl-standby} binaries
-      - name: Check that they start and have the tag's version
-        run: |
+          version=$(sed -n 's/^appVersion: //p' charts/standby/Chart.yaml)
           for binary in binaries/*; do
-            test "$("$binary" --version | awk '{print "v" $NF}')" = "$GITHUB_REF_NAME"
+            test "$("$binary" --version | awk '{print $NF}')" = "$version"
           done
-      - uses: actions/upload-artifact@v4
+          test "$GITHUB_REF_TYPE" != tag || test "$GITHUB_REF_NAME" = "v$version"
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.arch }}
           path: binaries
           if-no-files-found: error
 
-  publish:
-    needs: [test, compile]
+  package:
+    needs: compile
     runs-on: ubuntu-24.04
     timeout-minutes: 60
+    services:
+      registry:
+        image: registry:3
+        ports: ["5000:5000"]
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      # It provides Helm and mdBook.
+      - uses: mamba-org/setup-micromamba@v3
+      - uses: actions/download-artifact@v8
+        with:
+          name: amd64
+          path: binaries/amd64
+      - uses: actions/download-artifact@v8
+        continue-on-error: true
+        with:
+          name: arm64
+          path: binaries/arm64
+      - name: Install Rust
+        run: rustup toolchain install 1.95.0 --profile minimal
+      - name: Package
+        run: |
+          directories=(binaries/*)
+          cargo xtask dist "${directories[@]/#/--binaries=}" \
+            --registry "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      - name: Push to a registry on this runner, as a rehearsal
+        run: .github/scripts/push.sh dist localhost:5000/rehearsal
+      - name: Check that the manual builds
+        run: cargo xtask manual --to _site
+      - uses: actions/upload-artifact@v7
+        with:
+          name: dist
+          path: dist
+          if-no-files-found: error
+
+  publish:
+    if: github.event_name == 'push'
+    needs: [test, package]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
     permissions:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-go@v5
+      - uses: actions/download-artifact@v8
         with:
-          go-version: "1.26"
-          cache: false
-      - uses: actions/download-artifact@v4
-        with:
-          path: binaries
-      - name: Install Rust and skopeo
-        run: |
-          rustup toolchain install 1.95.0 --profile minimal
-          sudo apt-get update -qq
-          sudo apt-get install -y -qq --no-install-recommends skopeo
-      - name: Package
-        run: |
-          registry="ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
-          echo "REGISTRY=$registry" >> "$GITHUB_ENV"
-          directories=(binaries/*)
-          cargo xtask dist "${directories[@]/#/--binaries=}" \
-            --registry "$registry" --repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-      - name: Push the images
+          name: dist
+          path: dist
+      - name: Push the images and the charts
         env:
           TOKEN: ${{ github.token }}
         run: |
+          # skopeo reads Docker's credentials.
           docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
-          version="${GITHUB_REF_NAME#v}"
-          for name in standby-operator standby-node; do
-            image="$REGISTRY/$name:$version"
-            variants=()
-            for directory in binaries/*; do
-              arch="${directory#binaries/}"
-              variants+=("$image-$arch")
-              skopeo copy "oci-archive:dist/$name-$version-$arch.tar" "docker://$image-$arch"
-            done
-            docker buildx imagetools create --tag "$image" "${variants[@]}"
-          done
-      - name: Create the release
+          helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<< "$TOKEN"
+          .github/scripts/push.sh dist "ghcr.io/${GITHUB_REPOSITORY_OWNER,,}"
+      - name: Create the release, with the plugin and the other files
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
@@ -113,13 +126,13 @@ jobs:
       id-token: write
     environment: github-pages
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - name: Build the site
         run: |
           rustup toolchain install 1.95.0 --profile minimal
           cargo xtask manual --to _site
-      - uses: actions/upload-pages-artifact@v3
-      - uses: actions/deploy-pages@v4
+      - uses: actions/upload-pages-artifact@v5
+      - uses: actions/deploy-pages@v5

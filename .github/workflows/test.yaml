@@ -23,7 +23,7 @@ jobs:
     continue-on-error: ${{ matrix.runner != 'ubuntu-24.04' }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
@@ -34,13 +34,46 @@ jobs:
       - run: ulimit -Sn 256 && cargo test --no-fail-fast
       - run: cargo check --package standby-sim
 
+  # The runners have Docker, kind, kubectl and Helm, as the README requires.
+  kind:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - name: Run the README's commands, from the installation to the failover
+        shell: bash
+        run: |
+          awk '/^## Install it/ { on = 1 } /^## What you get/ { on = 0 }
+               /^```/ { code = ($0 == "```sh"); next } on && code' README.md > "$RUNNER_TEMP/readme.sh"
+          bash -eux "$RUNNER_TEMP/readme.sh" | tee "$RUNNER_TEMP/output"
+      - name: Check that PRIMARY changed, and that the key was read
+        run: |
+          primaries=$(grep '^db ' "$RUNNER_TEMP/output" | awk '{ print $(NF - 4) }' | sort -u | wc -l)
+          test "$primaries" = 2
+          test "$(tail -n 1 "$RUNNER_TEMP/output")" = 12
+      - if: failure()
+        run: |
+          kubectl describe standbyclusters,pods
+          kubectl logs --namespace standby-system --selector app.kubernetes.io/instance=standby --tail=200 --prefix
+
   policy:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.26"
+          cache: false
+      - run: shellcheck .github/scripts/*.sh
       - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
       - uses: EmbarkStudios/cargo-deny-action@v2
         with:
@@ -54,7 +87,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # Some checks skip files that equal those of the last release.
@@ -74,7 +107,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           fetch-depth: 0

@@ -13,8 +13,8 @@ annotations:
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
   artifacthub.io/changes: |
-    - kind: changed
-      description: A full store gets more space without waiting for a maintenance window
+    - kind: added
+      description: Both charts are published to an OCI registry
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1

@@ -12,21 +12,27 @@ inputs:
 runs:
   using: composite
   steps:
+    # A runner guarantees only 14 GB, which the builds, the programs and the tests' volumes exceed.
+    - if: inputs.programs == 'true'
+      shell: bash
+      run: |
+        sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /usr/share/swift /opt/hostedtoolcache/CodeQL
+        df -h .
     - shell: bash
       run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
     - uses: Swatinem/rust-cache@v2
       with:
         shared-key: ${{ inputs.cache }}
     - if: inputs.programs == 'true'
-      uses: actions/setup-go@v5
+      uses: actions/setup-go@v7
       with:
         go-version: "1.26"
         cache: false
     - if: inputs.programs == 'true'
-      uses: mamba-org/setup-micromamba@v2
+      uses: mamba-org/setup-micromamba@v3
     # Kubernetes, etcd and Helm, and the dependencies of the images.
     - if: inputs.programs == 'true'
-      uses: actions/cache@v4
+      uses: actions/cache@v5
       with:
         path: |
           ~/.cache/standby/bin
