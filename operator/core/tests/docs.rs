@@ -1,5 +1,6 @@
 //! Checks the condition reasons, states, faults and Events in the manual against the code.
 
+mod laptop;
 mod runbook;
 mod salvage;
 
@@ -128,16 +129,4 @@ fn the_plone_sample_pins_a_patch_release() {
     let tag = rest.lines().next().unwrap();
     let numbers: Result<Vec<u32>, _> = tag.split('.').map(str::parse).collect();
     assert_eq!(numbers.map(|numbers| numbers.len()), Ok(3), "{tag}");
-}
-
-/// `BuildKit` reads `Dockerfile.dockerignore` instead of `.dockerignore`, if there is one.
-#[test]
-fn the_quickstarts_key_and_data_stay_out_of_image_builds() {
-    let ignored: Vec<&str> = include_str!("../../../.dockerignore").lines().collect();
-    assert!(ignored.contains(&"tls.key") && ignored.contains(&"data"));
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    for directory in ["node", "operator"].map(|name| root.join(name)) {
-        assert!(directory.join("Dockerfile").exists());
-        assert!(!directory.join("Dockerfile.dockerignore").exists());
-    }
 }

@@ -1,31 +1,40 @@
-//! The tutorial's `sh` blocks run as written, in one shell, and print what the page says.
+//! The tutorial's `sh` blocks run as written, in one shell, and print what the page says. The local
+//! Kubernetes stands in for kind's default cluster: one host, with the CPU that kind leaves of two.
 
 use std::path::Path;
 use std::process::Stdio;
 
 use regex_lite::Regex;
 use rustix::process::{Pid, Signal, kill_process_group};
-use standby_e2e::cargo;
-use standby_e2e::database::Database;
+use standby_dist::release::VERSION;
+use standby_e2e::cargo::Profile;
+use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::error::{Error, Result, ensure};
-use standby_e2e::paths;
+use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
+use standby_e2e::progress::Progress;
+use standby_e2e::{images, paths, programs};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
-use crate::runner::TestEnv;
-use crate::support::backups::existing;
-use crate::support::registry::with_registry;
+use crate::runner::{OPERATORS, TestEnv};
 
 const PAGE: &str = include_str!("../../../../docs/quickstart.md");
-const NAMESPACE: &str = "tutorial";
+const CLIENT_POD: &str = include_str!("../../../../docs/samples/etcdctl.yaml");
+/// The files of the clone that the page names.
+const CLONE: [&str; 2] = ["charts", "docs"];
 const BOTH_KEYS: &str = "/shop/apples\n12\n/shop/pears\n7\n";
-/// The only departure from the page: the registry has no TLS, and the tests' binaries take the place
-/// of a release build.
+const OPERATOR_PODS: &str =
+    "--namespace=standby-system --selector=app.kubernetes.io/instance=standby";
+/// The nodes and the relays.
+const CLUSTER_PODS: &str = "--selector=app.kubernetes.io/managed-by=standby-operator";
+/// What kind's own pods leave of two CPUs.
+const FREE_MILLICORES: usize = 1_050;
+/// The only departure from the page: the test has loaded the images, and has built the plugin.
 const PRELUDE: &str = r#"set -euo pipefail
-cargo() {
+kind() { :; }
+docker() {
   case "$*" in
-    "xtask install "*) command cargo "$@" --insecure-registry --binaries "$BINARIES" ;;
-    *) echo "unexpected: cargo $*" >&2; return 1 ;;
+    *"--target binaries --output target/binaries "*) install -D -t target/binaries "$PLUGIN" ;;
   esac
 }
 "#;
@@ -33,58 +42,138 @@ cargo() {
 const END: &str = "-- end of block --";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    with_registry(env, async |registry| {
-        let api = &env.cluster.api;
-        let outcome = follow_page(env, registry).await;
-        if outcome.is_err() {
-            eprintln!("{}", api.diagnostics(NAMESPACE).await);
-        }
-        // The runner removes only the test's own namespace.
-        let removed = async { api.namespace(NAMESPACE).await?.remove().await };
-        outcome.and(removed.await)
-    })
-    .await
+    let api = &env.cluster.api;
+    let directory = tempfile::tempdir()?;
+    load_images(env, directory.path()).await?;
+    api.helm(&["uninstall", RELEASE, "-n", OPERATOR_NAMESPACE, "--wait"])
+        .await?;
+    // Without the Lease, the replicas race to create it, as they do in a new Kubernetes.
+    api.shell(OPERATOR_NAMESPACE, "kubectl delete leases --all")
+        .await?;
+    let outcome = async {
+        imitate_kind(env).await?;
+        follow_page(env, directory.path()).await
+    };
+    let outcome = Box::pin(outcome).await;
+    for name in HOSTS {
+        api.kubectl(&["uncordon", &env.cluster.host(name).node()])
+            .await?;
+    }
+    operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
+    outcome
 }
 
-async fn follow_page(env: &TestEnv, registry: &str) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let mut shell = Shell::start(env, registry, directory.path())?;
+/// Loads Standby's images under the names that the page gives them, and a stand-in for etcd's.
+async fn load_images(env: &TestEnv, directory: &Path) -> Result<()> {
+    let mut archives = Vec::new();
+    for name in ["standby-operator", "standby-node"] {
+        let archive = directory.join(format!("{name}.tar"));
+        images::pack(&Profile::Fast.binary(name), name, VERSION, &archive)?;
+        archives.push(archive);
+    }
+    let pod: serde_json::Value = serde_yaml::from_str(CLIENT_POD)?;
+    let image = pod["spec"]["containers"][0]["image"].as_str();
+    let image = image.ok_or_else(|| Error::Unexpected("the client pod has no image".into()))?;
+    let etcdctl = programs::build_etcd(&Progress::new())?.path("etcdctl");
+    let archive = directory.join("etcdctl.tar");
+    images::pack_as_root(&etcdctl, "etcdctl", image, &archive)?;
+    archives.push(archive);
+    env.cluster.load(&archives).await
+}
+
+/// Leaves one host schedulable, and reserves all of its CPU but [`FREE_MILLICORES`].
+async fn imitate_kind(env: &TestEnv) -> Result<()> {
+    let api = &env.cluster.api;
+    let [only, second, third] = HOSTS.map(|name| env.cluster.host(name).node());
+    api.kubectl(&["cordon", &second, &third]).await?;
+    let cpus = api
+        .kubectl(&[
+            "get",
+            "node",
+            &only,
+            "-o=jsonpath={.status.allocatable.cpu}",
+        ])
+        .await?;
+    let cpus: usize = cpus.trim().parse().map_err(|_| {
+        Error::Unexpected(format!(
+            "{only} has {cpus:?} CPUs, which is no whole number"
+        ))
+    })?;
+    let ballast = serde_json::json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "system", "namespace": env.namespace},
+        "spec": {"nodeName": only, "containers": [{
+            "name": "pause",
+            "image": "docker.io/local/pause:1",
+            "resources": {"requests": {
+                "cpu": format!("{}m", (1_000 * cpus).saturating_sub(FREE_MILLICORES)),
+            }},
+        }]},
+    });
+    api.apply_text(&ballast.to_string()).await.map(drop)
+}
+
+async fn follow_page(env: &TestEnv, directory: &Path) -> Result<()> {
+    let mut shell = Shell::start(env, directory)?;
     shell.run(PRELUDE).await?;
-    let db = Database {
-        namespace: NAMESPACE.to_owned(),
-        ..existing(env, "db")
-    };
+    let namespace = &env.namespace;
+    shell
+        .run(&format!(
+            "kubectl config set-context --current --namespace={namespace}\n"
+        ))
+        .await?;
     for section in PAGE.split("\n## ").skip(1) {
-        let mut output = String::new();
+        let mut outputs: Vec<String> = Vec::new();
         for block in section.split("```").skip(1).step_by(2) {
-            match block.split_once('\n') {
-                Some(("sh", commands)) => output = shell.run(commands).await?,
-                Some(("text", shown)) => expect_ending(&output, shown)?,
+            match (block.split_once('\n'), outputs.last()) {
+                (Some(("sh", commands)), _) => outputs.push(shell.run(commands).await?),
+                (Some(("text", shown)), Some(output)) => expect_ending(output, shown)?,
                 _ => return Err(Error::Unexpected(format!("unknown block: {block}"))),
             }
         }
         let heading = section.lines().next().unwrap_or_default();
-        check_prose(&db, heading, &output).await?;
+        check_prose(&mut shell, heading, &outputs.concat()).await?;
     }
     Ok(())
 }
 
-/// Checks what a section says in words about the `output` of its last block.
-async fn check_prose(db: &Database<'_>, heading: &str, output: &str) -> Result<()> {
+/// Checks what a section says in words about its `output`.
+async fn check_prose(shell: &mut Shell, heading: &str, output: &str) -> Result<()> {
     let holds = match heading {
-        "Install" | "Create a cluster" | "Write" | "Restore" => true,
-        "Fail over" => ["kill", "freeze", "data"]
+        "Install" => return expect_quiet_start(shell, OPERATOR_PODS).await,
+        "Create a cluster" => {
+            expect_quiet_start(shell, OPERATOR_PODS).await?;
+            return expect_quiet_start(shell, CLUSTER_PODS).await;
+        }
+        "Fail over" => {
+            let deleted = Regex::new(r#"pod "(db-\d)" deleted"#)?.captures(output);
+            let primary = Regex::new(r"state +(db-\d)")?.captures(output);
+            deleted
+                .zip(primary)
+                .is_some_and(|(old, new)| old[1] != new[1])
+        }
+        "Test harder faults" => ["kill", "freeze", "data"]
             .iter()
             .all(|check| output.contains(&format!("passed   {check}"))),
         "Rewind" => output.ends_with(BOTH_KEYS),
         "Back up" => Regex::new(r"RESTORABLE-FROM.*\n\d")?.is_match(output),
-        "Clean up" => {
-            let namespaces = db.cluster.api.kubectl(&["get", "namespaces"]).await?;
-            !namespaces.contains(NAMESPACE)
-        }
+        "Write" | "Install the plugin" | "Restore" | "Clean up" => true,
         _ => return Err(Error::Unexpected(format!("no check for `## {heading}`"))),
     };
     ensure(holds, || format!("`## {heading}` printed:\n{output}"))
+}
+
+/// Checks that the selected pods call their build unoptimized, and have logged no warning or error.
+async fn expect_quiet_start(shell: &mut Shell, pods: &str) -> Result<()> {
+    let command = format!("kubectl logs {pods} --tail=-1 --max-log-requests=10 --prefix\n");
+    let log = shell.run(&command).await?;
+    let warning = Regex::new(r#""level":"(WARN|ERROR)""#)?;
+    let warnings: Vec<&str> = log.lines().filter(|line| warning.is_match(line)).collect();
+    ensure(warnings.is_empty(), || warnings.join("\n"))?;
+    ensure(log.contains("not for production or benchmarks"), || {
+        format!("no pod of {pods} says that its build is unoptimized")
+    })
 }
 
 /// Checks that `output` ends as `shown`, except for column widths, ages and the numbers of nodes.
@@ -107,29 +196,20 @@ struct Shell {
 }
 
 impl Shell {
-    /// `directory` gets the temporary files and the plugin.
-    fn start(env: &TestEnv, registry: &str, directory: &Path) -> Result<Self> {
+    /// `directory` stands in for the clone, so that the page's files stay out of the real one.
+    fn start(env: &TestEnv, directory: &Path) -> Result<Self> {
         let layout = env.cluster.layout;
-        let tools = layout.bin();
-        let inherited = std::env::var("PATH")?;
-        let path = format!(
-            "{}/bin:{}:{inherited}",
-            directory.display(),
-            tools.display()
-        );
-        let mut command = Command::new("bash");
-        // These would make the shell's cargo compile again.
-        for (name, _) in cargo::command().get_envs() {
-            command.env_remove(name);
+        for name in CLONE {
+            std::os::unix::fs::symlink(paths::repository().join(name), directory.join(name))?;
         }
-        let mut process = command
-            .current_dir(paths::repository())
+        let kubeconfig = directory.join("kubeconfig");
+        std::fs::copy(layout.kubeconfig(), &kubeconfig)?;
+        let path = format!("{}:{}", layout.bin().display(), std::env::var("PATH")?);
+        let mut process = Command::new("bash")
+            .current_dir(directory)
             .env("PATH", path)
-            .env("KUBECONFIG", layout.kubeconfig())
-            .env("REGISTRY", registry)
-            .env("BINARIES", layout.control())
-            .env("CARGO_INSTALL_ROOT", directory)
-            .env("TMPDIR", directory)
+            .env("KUBECONFIG", kubeconfig)
+            .env("PLUGIN", Profile::Fast.binary("kubectl-standby"))
             .env("NO_PROXY", layout.whole_subnet())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -33,8 +33,8 @@ async fn install(env: &TestEnv, registry: &str, arguments: &[&str]) -> Result<St
         .args(cargo.get_args())
         .args(["xtask", "install", "--registry", registry, "--binaries"])
         .arg(layout.control())
-        .arg("--no-plugin")
         .args(arguments)
+        .env("CARGO_INSTALL_ROOT", layout.control().join("installed"))
         .current_dir(paths::repository());
     for (name, value) in cargo.get_envs() {
         match value {
@@ -80,6 +80,12 @@ async fn install_and_upgrade(env: &TestEnv, registry: &str) -> Result<()> {
     })?;
 
     install(env, registry, &[plain, context, "--set=replicaCount=1"]).await?;
+    let plugin = env
+        .cluster
+        .layout
+        .control()
+        .join("installed/bin/kubectl-standby");
+    command::run(&plugin.to_string_lossy(), &["--version"]).await?;
     let fixture = env.fixture().await?;
     let image = fixture
         .primary
@@ -94,7 +100,7 @@ async fn install_and_upgrade(env: &TestEnv, registry: &str) -> Result<()> {
     // The same build restarts nothing, and the earlier value is kept.
     let generation = "kubectl get deployments --output=jsonpath={..generation}";
     let before = api.shell(OPERATOR_NAMESPACE, generation).await?;
-    install(env, registry, &[plain, context]).await?;
+    install(env, registry, &[plain, context, "--no-plugin"]).await?;
     let after = api.shell(OPERATOR_NAMESPACE, generation).await?;
     ensure(before == after, || {
         format!("the Deployment went from generation {before} to {after}")

@@ -321,6 +321,9 @@ fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
         let mut path = entry.expect("read the entry").path();
         if path.is_dir() {
             path.push("clusters.yaml");
+        } else if path.ends_with("etcdctl.yaml") {
+            // This pod is no cluster. The quickstart's e2e test runs it.
+            continue;
         }
         let text = std::fs::read_to_string(&path).expect("read the sample");
         for document in text.split("\n---\n") {
