@@ -1,6 +1,6 @@
 name: Release
 
-# A tag tests and publishes. A run that is started by hand does everything else, and publishes nothing.
+# A tag tests and publishes. A run that is started by hand only builds and packages.
 on:
   push:
     tags: ["v*"]
@@ -113,6 +113,11 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
+          # GitHub's form for a new release creates it together with the tag.
+          if gh release view "$GITHUB_REF_NAME" > /dev/null 2>&1; then
+            gh release upload "$GITHUB_REF_NAME" dist/* --clobber
+            exit
+          fi
           gh release create "$GITHUB_REF_NAME" dist/* --verify-tag \
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
 

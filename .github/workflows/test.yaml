@@ -34,7 +34,7 @@ jobs:
       - run: ulimit -Sn 256 && cargo test --no-fail-fast
       - run: cargo check --package standby-sim
 
-  # The runners have Docker, kind, kubectl and Helm, as the README requires.
+  # The runners have Docker, kubectl and Helm, but their kind may be older than the README requires.
   kind:
     strategy:
       fail-fast: false
@@ -46,6 +46,14 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-go@v7
+        with:
+          go-version: "1.26"
+          cache: false
+      - name: Install kind
+        run: |
+          GOBIN="$RUNNER_TEMP/bin" go install sigs.k8s.io/kind@v0.33.0
+          echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
       - name: Run the README's commands, from the installation to the failover
         shell: bash
         run: |

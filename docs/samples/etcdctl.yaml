@@ -12,8 +12,9 @@ spec:
   containers:
     - name: etcdctl
       image: registry.k8s.io/etcd:3.6.4-0
-      # The image has no `sleep`. A watch keeps the pod running, and `kubectl logs etcdctl` shows every write.
-      command: [etcdctl, watch, --prefix, /]
+      # The image has no `sleep`. This command only waits for input, also while the cluster is down.
+      command: [etcdctl, watch, --interactive]
+      stdin: true
       env:
         - {name: ETCDCTL_ENDPOINTS, value: "https://db-relay:2379"}
         - {name: ETCDCTL_CACERT, value: /tls/ca.crt}

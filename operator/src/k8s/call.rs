@@ -257,8 +257,6 @@ where
     call_hedged(policy, what, attempt).await
 }
 
-/// A server error may follow a write that etcd still commits, so its outcome is unknown. The exception
-/// is a failed admission webhook, which runs before anything is stored.
 /// The text of an error. kube's own text for a response also has a dump of the whole `Status`.
 pub fn describe(error: &kube::Error) -> String {
     match error {
@@ -267,6 +265,8 @@ pub fn describe(error: &kube::Error) -> String {
     }
 }
 
+/// A server error may follow a write that etcd still commits, so its outcome is unknown. The exception
+/// is a failed admission webhook, which runs before anything is stored.
 fn is_rejection(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.code < 500 || status.message.contains("webhook"))
 }

@@ -29,9 +29,10 @@ const OPERATOR_PODS: &str =
 const CLUSTER_PODS: &str = "--selector=app.kubernetes.io/managed-by=standby-operator";
 /// What kind's own pods leave of two CPUs.
 const FREE_MILLICORES: usize = 1_050;
-/// The only departure from the page: the test has loaded the images, and has built the plugin.
+/// The only departure from the page: the Kubernetes runs, its images are loaded, and the plugin is built.
 const PRELUDE: &str = r#"set -euo pipefail
 kind() { :; }
+kubectl config rename-context "$(kubectl config current-context)" kind-standby
 docker() {
   case "$*" in
     *"--target binaries --output target/binaries "*) install -D -t target/binaries "$PLUGIN" ;;

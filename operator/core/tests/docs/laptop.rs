@@ -36,7 +36,7 @@ fn the_readme_builds_and_loads_the_charts_default_images() {
     for expected in [
         format!("-t {operator} "),
         format!("-t {node} "),
-        format!("kind load docker-image {operator} {node}\n"),
+        format!("kind load docker-image --name standby {operator} {node}\n"),
     ] {
         assert!(
             commands.contains(&expected),
