@@ -4,12 +4,12 @@
 
 # This stage is the same in both Dockerfiles, so the second build takes it from the cache.
 FROM rust:1.95-bookworm AS build
-# `fast` compiles sooner, for trying Standby. Its images are not for production or benchmarks.
+# `demo` compiles sooner, for trying Standby. Its images are not for production or benchmarks.
 ARG PROFILE=release
 WORKDIR /src
 COPY . .
 # With an explicit target, static linking applies to the binaries but not to build scripts and proc macros.
-RUN case "$PROFILE" in release | fast) ;; *) echo "PROFILE must be release or fast, was $PROFILE" >&2; exit 1 ;; esac \
+RUN case "$PROFILE" in release | demo) ;; *) echo "PROFILE must be release or demo, was $PROFILE" >&2; exit 1 ;; esac \
  && target="$(rustc --print host-tuple)" \
  && RUSTFLAGS="-C target-feature=+crt-static" \
     cargo build --locked --profile "$PROFILE" --target "$target" \

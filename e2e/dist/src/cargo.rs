@@ -27,9 +27,9 @@ pub enum Profile {
     /// The dynamically linked binaries that were compiled with the tests. The default tier uses them,
     /// so that it compiles the product only once.
     Test,
-    /// Unoptimized. For the demo; defined in `.cargo/config.toml`.
+    /// Unoptimized. For the demo and `install --fast`; defined in `.cargo/config.toml`.
     Demo,
-    /// Compiles quickly. For the e2e tests and `install --fast`; defined in `.cargo/config.toml`.
+    /// Compiles quickly. For the e2e tests; defined in `.cargo/config.toml`.
     Fast,
     /// The profile that users run. For benchmarks and `cargo xtask images`.
     Release,

@@ -56,7 +56,7 @@ pub struct Options {
     /// directory instead of compiling them.
     #[arg(long, value_name = "DIR", value_parser = existing_file)]
     binaries: Option<PathBuf>,
-    /// Compile with less optimization, for trying Standby. The images are not for production or
+    /// Compile without optimization, for trying Standby. The images are not for production or
     /// benchmarks.
     #[arg(long, conflicts_with = "binaries")]
     fast: bool,
@@ -122,7 +122,7 @@ pub async fn run(options: &Options, progress: &Progress) -> Result<()> {
     options.helm_upgrade(&dry_run).await?;
     step.done();
     let profile = if options.fast {
-        Profile::Fast
+        Profile::Demo
     } else {
         Profile::Release
     };
