@@ -11,8 +11,12 @@ const DOCKERFILES: [&str; 2] = [
 
 /// The `sh` blocks of a page from the heading `first` up to the heading `end`.
 fn commands(page: &str, first: &str, end: &str) -> String {
-    let (_, rest) = page.split_once(&format!("\n## {first}\n")).unwrap();
-    let (sections, _) = rest.split_once(&format!("\n## {end}\n")).unwrap();
+    let (_, rest) = page
+        .split_once(&format!("\n## {first}\n"))
+        .expect("the first heading");
+    let (sections, _) = rest
+        .split_once(&format!("\n## {end}\n"))
+        .expect("the last heading");
     let blocks = sections.split("```").skip(1).step_by(2);
     blocks
         .filter_map(|block| block.strip_prefix("sh\n"))

@@ -48,7 +48,7 @@ impl BackupPods {
 
     pub fn is_idle(&self, sim: &Sim) -> bool {
         let is_archived = sim.backups.report.is_some() && !self.is_base_ahead();
-        let tasks = Vec::from_iter(sim.backups.pods.keys().copied());
+        let tasks: Vec<_> = sim.backups.pods.keys().copied().collect();
         sim.resource.spec.backup.is_none() || (is_archived && tasks == [Task::Archive])
     }
 

@@ -162,11 +162,12 @@ fn a_daily_schedule_is_due_once_in_a_night_that_changes_the_clock() {
             let archive = cluster.sim.spec().backups.archive.as_ref().unwrap();
             let start: Timestamp = night.parse().unwrap();
             let times = start.series(5.minutes()).take(12 * 8);
-            let mut due = Vec::from_iter(times.map(|wall| {
+            let due = times.map(|wall| {
                 let due = archive.base.last_due(wall).unwrap();
                 assert!(due <= wall, "{schedule}: {due} at {wall}");
                 due
-            }));
+            });
+            let mut due: Vec<_> = due.collect();
             due.dedup();
             assert!(due.len() == 2 && due.is_sorted(), "{schedule}: {due:?}");
         }
