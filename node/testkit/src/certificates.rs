@@ -204,5 +204,8 @@ impl Certificates {
 
 fn issue(ca: &Ca, names: &[&str]) -> anyhow::Result<Pair> {
     let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-    ca.sign(&CertificateParams::new(names)?)
+    let mut params = CertificateParams::new(names)?;
+    // Python 3.13 and later require it, and the operator's certificates have it.
+    params.use_authority_key_identifier_extension = true;
+    ca.sign(&params)
 }
