@@ -11,8 +11,8 @@ COPY . .
 # With an explicit target, static linking applies to the binaries but not to build scripts and proc macros.
 RUN case "$PROFILE" in release | demo) ;; *) echo "PROFILE must be release or demo, was $PROFILE" >&2; exit 1 ;; esac \
  && target="$(rustc --print host-tuple)" \
- && RUSTFLAGS="-C target-feature=+crt-static" \
-    cargo build --locked --profile "$PROFILE" --target "$target" \
+ && cargo build --locked --profile "$PROFILE" --target "$target" \
+      --config "target.$target.rustflags = ['-C', 'target-feature=+crt-static']" \
       --package standby-operator --package standby-node --package standby-kubectl \
  && cd "target/$target/$PROFILE" \
  && install -D -t /out standby-operator standby-node kubectl-standby \
