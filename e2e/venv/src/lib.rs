@@ -58,7 +58,7 @@ impl Venv {
             include_str!("../requirements/zeo-6.2.txt"),
             include_str!("../requirements/relstorage.txt")
         );
-        Self::get("relstorage", requirements)
+        Self::get_with(&python_for_relstorage()?, "relstorage", requirements)
     }
 
     /// [`Venv::relstorage`] with uvloop, which ZEO's client then uses as its event loop.
@@ -68,7 +68,7 @@ impl Venv {
             include_str!("../requirements/relstorage.txt"),
             include_str!("../requirements/uvloop.txt")
         );
-        Self::get("relstorage-uvloop", requirements)
+        Self::get_with(&python_for_relstorage()?, "relstorage-uvloop", requirements)
     }
 
     fn get_in(cache: &Path, python: &Path, name: &str, requirements: &str) -> io::Result<Self> {
@@ -113,26 +113,38 @@ impl Venv {
     }
 }
 
-/// An interpreter no newer than Python 3.11, which is the last that ZEO 5 supports: the machine's own,
-/// or else one that `micromamba` installs into the cache.
+/// An interpreter for ZEO 5, whose client fails on Python 3.12.
 pub fn python_for_zeo_5() -> io::Result<PathBuf> {
-    let is_suitable = |program: &&str| {
-        let check = "import ensurepip, sys; sys.exit(sys.version_info >= (3, 12))";
-        run(Command::new(program).args(["-c", check])).is_ok()
-    };
-    if let Some(program) = ["python3", "python3.11"].into_iter().find(is_suitable) {
+    python_up_to(11, "ZEO 5")
+}
+
+/// An interpreter for `RelStorage` 4.3, whose cache crashes on Python 3.15.
+pub fn python_for_relstorage() -> io::Result<PathBuf> {
+    python_up_to(14, "RelStorage")
+}
+
+/// The machine's Python if it is no newer than 3.`minor`, or else that version, which `micromamba`
+/// installs into the cache if it is not in `PATH`.
+fn python_up_to(minor: u8, package: &str) -> io::Result<PathBuf> {
+    let exact = format!("python3.{minor}");
+    let check = format!("import ensurepip, sys; sys.exit(sys.version_info[1] > {minor})");
+    let is_suitable = |program: &&str| run(Command::new(program).args(["-c", &check])).is_ok();
+    if let Some(program) = ["python3", &exact].into_iter().find(is_suitable) {
         return Ok(program.into());
     }
-    let prefix = cache_directory().join("python-3.11");
+    let prefix = cache_directory().join(format!("python-3.{minor}"));
     install_once(&prefix, || {
         let mut create = Command::new("micromamba");
         create
             .args(["create", "--yes", "--override-channels"])
-            .args(["--channel=conda-forge", "python=3.11", "--prefix"])
+            .args(["--channel=conda-forge", &format!("python=3.{minor}")])
+            .arg("--prefix")
             .arg(&prefix);
         run(&mut create).map(drop).map_err(|error| {
-            let needs = "ZEO 5's clients do not run on Python 3.12 or later, so their tests need \
-                         `python3.11` with its venv module, or `micromamba`, in PATH";
+            let needs = format!(
+                "{package} supports no Python after 3.{minor}, so its tests need `{exact}` with its \
+                 venv module, or `micromamba`, in PATH"
+            );
             io::Error::new(error.kind(), format!("{needs}: {error}"))
         })
     })?;

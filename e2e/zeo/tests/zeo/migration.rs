@@ -15,7 +15,8 @@ fn cases(venv: &Venv, cases: &[&str]) {
 }
 
 fn other_storages() -> Venv {
-    Venv::get(
+    Venv::get_with(
+        &standby_venv::python_for_relstorage().expect("find a Python"),
         "relstorage",
         include_str!("../../requirements/relstorage.txt"),
     )
