@@ -96,3 +96,25 @@ fn a_damaged_record_of_the_clock_entry_is_ignored() {
         assert_eq!(recovered.damaged, None);
     }
 }
+
+#[test]
+fn the_record_of_version_1_is_read() {
+    // The segment that these steps left when the record was introduced.
+    const SEGMENT: &[u8] = include_bytes!("../fixtures/previous-clock-1");
+    let disk = FaultyDisk::default();
+    let (mut writer, reader, _) = open(&disk);
+    let unix_ms = 1_799_089_207_079;
+    let entries = [
+        entry(3, 1, 10),
+        Entry::clock(at(3, 2), unix_ms),
+        entry(3, 3, 10),
+    ];
+    writer.append(&entries).unwrap();
+    writer.truncate_after(Index(2)).unwrap();
+    writer.release_excess(Index(3), 0).unwrap();
+    drop((writer, reader));
+    disk.edit(&disk.newest_segment(), |bytes| *bytes = SEGMENT.to_vec());
+    let after = at(3, 1);
+    let expected = (at(3, 2), Some(ClockEntry { after, unix_ms }));
+    assert_eq!(open(&disk).1.base_with_clock(), expected);
+}
