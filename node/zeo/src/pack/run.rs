@@ -116,6 +116,8 @@ pub(crate) fn start(
                 shared.metrics.last_pack.set(unix_now());
                 shared.invalidations.announce_size();
             }
+            // A switchover is no fault of the database, and the next pack does what this one has left.
+            Err(Failure::Closed(cause)) => log(Severity::Info, &format!("stopped: {cause}")),
             Err(error) => {
                 log(Severity::Warning, &format!("failed: {error}"));
                 // Half an import has dangling references, which are no fault of the database.

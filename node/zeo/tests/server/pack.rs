@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use standby_interface::Role;
 use standby_zeo::ServerOptions;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_transfer::{Client, PackOptions, end_import, pack};
@@ -279,6 +280,26 @@ async fn an_import_stops_a_pack_that_is_already_running() {
 
     assert!(end_import(&mut packer).await.unwrap());
     until(|| !node.server.status().importing).await;
+    packer.call("pack", (FUTURE, true)).await.unwrap();
+    assert_eq!(existing(&mut packer).await, [0, 1]);
+}
+
+#[tokio::test]
+async fn a_switchover_during_a_pack_is_no_failure() {
+    let node = Node::start();
+    let mut writer = node.client().await;
+    let mut packer = node.client().await;
+    populate(&mut writer).await;
+    let id = writer.begin();
+    writer.vote(id).await.unwrap();
+    let running = packer.request("pack", (FUTURE, true));
+    await_waiting(&mut packer, 1).await;
+    node.log.set_role(Role::Follower);
+    assert!(packer.reply(running).await.unwrap_err().is_disconnect());
+
+    node.log.set_role(Role::Primary);
+    let mut packer = node.client().await;
+    assert_eq!(node.server.status().pack_failure, None);
     packer.call("pack", (FUTURE, true)).await.unwrap();
     assert_eq!(existing(&mut packer).await, [0, 1]);
 }
