@@ -2,6 +2,7 @@
 //! generators and consistency checkers. Used by the e2e tests, the demo and the benchmarks; not
 //! part of the product.
 
+pub mod backups;
 pub mod cluster;
 pub mod conformance;
 pub mod database;
@@ -9,6 +10,7 @@ pub mod etcd;
 pub mod failover;
 pub mod faults;
 pub mod fixture;
+pub mod healthy;
 pub mod interface;
 pub mod kubernetes;
 pub mod limits;

@@ -36,7 +36,12 @@ pub struct Output {
 impl Plugin {
     /// Finds the plugin that was compiled together with the images.
     pub fn of(cluster: &Cluster) -> Result<Self> {
-        let binary = Profile::for_tests().binary(BINARY);
+        Self::built_with(cluster, Profile::for_tests())
+    }
+
+    /// Like [`Plugin::of`], for the images of `profile`.
+    pub fn built_with(cluster: &Cluster, profile: Profile) -> Result<Self> {
+        let binary = profile.binary(BINARY);
         if !binary.exists() {
             let text = format!(
                 "{} is missing: it is compiled together with the tests' images",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -40,6 +41,12 @@ pub struct Sample {
 impl Prometheus {
     /// Starts scraping the operators, and the nodes and relays in `namespace`, every second.
     pub async fn start(cluster: &Cluster, namespace: &str) -> Result<Self> {
+        Self::start_with(cluster, namespace, Duration::from_secs(1)).await
+    }
+
+    /// Like [`Prometheus::start`], with another interval for scrapes and rules.
+    pub async fn start_with(cluster: &Cluster, namespace: &str, every: Duration) -> Result<Self> {
+        let every = format!("{}s", every.as_secs());
         let directory = tempfile::tempdir().map_err(Error::file("create", std::env::temp_dir()))?;
         let path = |name: &str| directory.path().join(name);
         let rules = chart_object(cluster, "prometheusrule", "prometheusRule").await?;
@@ -49,7 +56,7 @@ impl Prometheus {
             pod_job(cluster, namespace, "relays", "relaymetrics").await?,
         ];
         let config = json!({
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "global": {"scrape_interval": every, "evaluation_interval": every},
             "rule_files": ["rules.yaml"],
             "scrape_configs": jobs,
         });

@@ -1,4 +1,4 @@
-//! Renders measurements as an SVG dot plot.
+//! Renders measurements as an SVG dot plot or line plot.
 
 /// The width of every chart. It is narrow, so that a phone shows the text at nearly its full size.
 const CHART_WIDTH: f64 = 440.0;
@@ -161,6 +161,59 @@ pub(crate) fn dot_plot_in(unit: &str, title: &str, rows: &[Row]) -> String {
         y = center + 10.0;
     }
     elements.push(scale(&mut y));
+    document(y + MARGIN, &elements)
+}
+
+/// One plot of a [`line_plot`]. Its texts are written into the SVG unescaped.
+pub(crate) struct Panel<'a> {
+    pub(crate) title: &'a str,
+    /// At most two lines, each with its name, and a value for each minute.
+    pub(crate) lines: Vec<(&'a str, &'a [f64])>,
+}
+
+/// Draws the panels below each other, each with a scale from zero.
+pub(crate) fn line_plot(minutes: &[f64], panels: &[Panel<'_>]) -> String {
+    const PANEL_HEIGHT: f64 = 80.0;
+    let (left, right) = (MARGIN + 32.0, CHART_WIDTH - MARGIN);
+    let end = minutes.last().map_or(1.0, |last| last.round().max(1.0));
+    let x_of = |minute: f64| left + minute / end * (right - left);
+    let mut y = 0.0;
+    let mut elements = Vec::new();
+    for Panel { title, lines } in panels {
+        y += 1.5 * LINE;
+        let names = lines.iter().zip(COLORS);
+        let names =
+            names.map(|((name, _), color)| format!(r#"<tspan fill="{color}">{name}</tspan>"#));
+        let names = names.collect::<Vec<_>>().join(", ");
+        elements.push(format!(
+            r#"<text x="{MARGIN}" y="{y}">{title}: {names}</text>"#
+        ));
+        y += LINE + PANEL_HEIGHT;
+        let values = lines.iter().flat_map(|(_, values)| *values).copied();
+        let top = round_up(values.fold(1.0, f64::max));
+        let y_of = |value: f64| y - value / top * PANEL_HEIGHT;
+        for value in [0.0, top / 2.0, top] {
+            let (x, y) = (left - 4.0, y_of(value));
+            elements.push(format!(
+                r#"<path d="M{left} {y}H{right}" stroke="gray" opacity="0.5"/><text x="{x}" y="{y}" dy="4" text-anchor="end" font-size="12">{value}</text>"#
+            ));
+        }
+        for ((_, values), color) in lines.iter().zip(COLORS) {
+            let points = minutes.iter().zip(*values);
+            let points = points.map(|(at, value)| format!("{:.1},{:.1}", x_of(*at), y_of(*value)));
+            let points = points.collect::<Vec<_>>().join(" ");
+            elements.push(format!(
+                r#"<polyline points="{points}" fill="none" stroke="{color}"/>"#
+            ));
+        }
+    }
+    y += LINE;
+    for (minute, anchor) in [(0.0, "start"), (end / 2.0, "middle"), (end, "end")] {
+        let x = x_of(minute);
+        elements.push(format!(
+            r#"<text x="{x:.1}" y="{y}" text-anchor="{anchor}" font-size="12">{minute} min</text>"#
+        ));
+    }
     document(y + MARGIN, &elements)
 }
 

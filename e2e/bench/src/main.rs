@@ -52,7 +52,7 @@ enum Task {
         #[arg(long, global = true, value_name = "FILE", value_parser = parse_output_path)]
         json: Option<PathBuf>,
     },
-    /// Inject random faults and check every client history.
+    /// Inject random faults and check every client history, or leave healthy clusters running.
     Soak {
         /// The duration in minutes.
         #[arg(long, default_value_t = 60)]
@@ -63,6 +63,16 @@ enum Task {
         /// Write the results to this file as JSON.
         #[arg(long, value_name = "FILE", value_parser = parse_output_path)]
         json: Option<PathBuf>,
+        /// Inject no faults, and check that the production samples stay silent. With 120 minutes or
+        /// more, also check that they stop growing.
+        #[arg(long, conflicts_with = "seed")]
+        healthy: bool,
+        /// Use the quickly compiling images of the e2e tests instead of release builds.
+        #[arg(long, requires = "healthy")]
+        fast: bool,
+        /// Write a chart of memory and disk to this file as SVG.
+        #[arg(long, requires = "healthy", value_name = "FILE", value_parser = parse_output_path)]
+        figure: Option<PathBuf>,
     },
 }
 
@@ -192,14 +202,21 @@ async fn run(arguments: Arguments) -> Result<()> {
             minutes,
             seed,
             json,
+            healthy,
+            fast,
+            figure,
         } => {
-            soak::run(&soak::Options {
+            let options = soak::Options {
                 number,
                 minutes,
                 seed,
                 json,
-            })
-            .await?;
+            };
+            if healthy {
+                soak::healthy::run(&options, fast, figure.as_deref()).await?;
+            } else {
+                soak::run(&options).await?;
+            }
         }
     }
     Ok(())

@@ -4,6 +4,8 @@
 //! The rounds take turns between the e2e tests' load, which uses TLS and also reads from each node,
 //! and the mixes of etcd's robustness tests, on the HA ports and on a relay's member ports.
 
+pub mod healthy;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

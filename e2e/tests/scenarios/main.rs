@@ -169,6 +169,7 @@ scenarios! {
     lifecycle::plugin_name_service: Full,
     lifecycle::monitoring: AllFailures.etcd_only(),
     lifecycle::production: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
+    lifecycle::healthy_soak: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::healthy_soak::TIMEOUT),
     lifecycle::owner_permissions: AllFailures.etcd_only(),
     lifecycle::admission_policy: AllFailures.etcd_only(),
     lifecycle::aks_safeguards: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),

@@ -12,6 +12,7 @@ pub mod dist;
 pub mod drain;
 pub mod drain_crowded;
 pub mod eviction_refused;
+pub mod healthy_soak;
 pub mod hibernate;
 pub mod host_tainted;
 pub mod install;

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use serde_json::json;
 use standby_api::backup::CONDITION_BACKED_UP;
+use standby_e2e::backups::with_store;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
@@ -15,7 +16,6 @@ use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, RECORD_TIMEOU
 use standby_e2e::load::netns::spawn_in;
 use standby_e2e::load::records::{Reader, RecordClient, Records};
 use standby_e2e::prometheus::Prometheus;
-use standby_e2e::s3::BUCKET;
 use standby_e2e::{faults, manual};
 use standby_workload::Target;
 use tokio::sync::oneshot;
@@ -32,9 +32,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         Interface::Zeo => ZEO_SAMPLE,
     };
     let mut store = Store::start(env).await?;
-    let manifest = sample
-        .replace("https://s3.example.org", &store.server.endpoint())
-        .replace("s3://backups/", &format!("s3://{BUCKET}/"));
+    let manifest = with_store(sample, &store.server);
     let db = Database::apply(&env.cluster, &env.namespace, &manifest).await?;
     db.wait_for_relays().await?;
     backups::wait_until_archiving(&db).await?;

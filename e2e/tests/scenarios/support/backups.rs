@@ -3,23 +3,19 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
+use standby_api::backup::CONDITION_BACKED_UP;
 use standby_api::v1alpha1::reasons::BackupReason;
+use standby_e2e::backups::{self, CONDITION_TIMEOUT};
+pub use standby_e2e::backups::{KEY, wait_until_restorable};
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::plugin::Plugin;
-use standby_e2e::progress::Progress;
-use standby_e2e::s3::{ACCESS_KEY, BUCKET, S3Server, SECRET_KEY};
+use standby_e2e::s3::S3Server;
 
 use crate::runner::TestEnv;
 
 /// The timeout of a whole test.
 pub const TIMEOUT: Duration = Duration::from_mins(12);
-/// Allows for a Secret to reach running pods, and for nodes to reload it.
-const CONDITION_TIMEOUT: Duration = Duration::from_mins(4);
-
-/// The encryption key of the tests' backups.
-pub const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 const SAMPLE: &str = include_str!("../../../../docs/samples/backup.yaml");
 
@@ -32,11 +28,8 @@ pub struct Store {
 impl Store {
     /// Starts the server, and creates the Secrets that the sample names.
     pub async fn start(env: &TestEnv) -> Result<Self> {
-        let address = env.cluster.layout.control_address();
-        let address = address.parse().expect("the layout has valid addresses");
-        let server = S3Server::start(address, &Progress::new()).await?;
+        let server = backups::start_store(&env.cluster, &env.namespace).await?;
         let directory = tempfile::tempdir().map_err(Error::file("create", "a directory"))?;
-        create_secrets(env).await?;
         Ok(Self { server, directory })
     }
 
@@ -50,11 +43,10 @@ impl Store {
         let (_, backup) = rest
             .split_once("  backup:\n")
             .expect("the backup's settings follow");
-        format!("{head}  storage:\n    size: 1Gi\n  backup:\n{backup}")
+        let sample = format!("{head}  storage:\n    size: 1Gi\n  backup:\n{backup}");
+        backups::with_store(&sample, &self.server)
             .replace("  deletionProtection: true\n", "")
             .replace("    onCreate: RestoreIfPresent\n", "")
-            .replace("https://s3.example.org", &self.server.endpoint())
-            .replace("s3://backups/", &format!("s3://{BUCKET}/"))
             .replace("archiveInterval: 10s", "archiveInterval: 1s")
     }
 
@@ -74,13 +66,7 @@ impl Store {
 
 /// Creates the Secrets that the sample names.
 pub async fn create_secrets(env: &TestEnv) -> Result<()> {
-    let commands = format!(
-        "kubectl create secret generic s3 --from-literal=AWS_ACCESS_KEY_ID={ACCESS_KEY} \
-         --from-literal=AWS_SECRET_ACCESS_KEY={SECRET_KEY}\n\
-         kubectl create secret generic backup-keys --from-literal=k1={KEY}"
-    );
-    let created = env.cluster.api.shell(&env.namespace, &commands).await;
-    created.map(drop)
+    backups::create_secrets(&env.cluster, &env.namespace).await
 }
 
 /// Runs the plugin in the test's namespace, and prints and returns its output.
@@ -123,17 +109,4 @@ pub async fn wait_for(db: &Database<'_>, kind: &str, reason: BackupReason) -> Re
 pub async fn wait_until_archiving(db: &Database<'_>) -> Result<()> {
     let waited = wait_for(db, CONDITION_BACKED_UP, BackupReason::Archiving).await;
     waited.map(drop)
-}
-
-/// Waits until everything that has been written by now can be restored.
-pub async fn wait_until_restorable(db: &Database<'_>) -> Result<BackupStatus> {
-    let now = jiff::Timestamp::now();
-    db.wait_for_status("the archive to catch up", CONDITION_TIMEOUT, |status| {
-        let backup = status.backup.clone().unwrap_or_default();
-        match backup.restorable.first() {
-            Some(range) if range.until.0 >= now => Ok(backup),
-            _ => Err(format!("{backup:?}; {:?}", status.conditions.last())),
-        }
-    })
-    .await
 }

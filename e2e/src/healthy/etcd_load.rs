@@ -1,0 +1,195 @@
+//! The soak's etcd clients: a kube-apiserver, and keys, leases, watches and connections that come and
+//! go. All use the relay of one host.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, WatchOptions};
+use futures::future::BoxFuture;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use rand::RngCore;
+use standby_workload::Target;
+use tokio::process::Child;
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use super::Tally;
+use crate::cluster::layout::HOSTS;
+use crate::database::Database;
+use crate::error::{Error, Result, ensure};
+use crate::kubernetes::Kubernetes;
+use crate::limits::RECORD_TIMEOUT;
+use crate::load::api_server::{History, connect, start_api_server};
+use crate::load::application::Application;
+use crate::load::netns::spawn_in;
+use crate::manual::client_example;
+
+/// With this pace and size, the writes fill the retained log in half an hour.
+const WRITE_INTERVAL: Duration = Duration::from_millis(50);
+const VALUE_BYTES: usize = 8 << 10;
+const LIVE_KEYS: u64 = 1_000;
+/// How often a short-lived client connects.
+const VISIT_INTERVAL: Duration = Duration::from_millis(500);
+const LEASE_SECONDS: i64 = 5;
+/// Longer than the leases of the visitors, and than that of the API server's own address.
+const LEASES_EXPIRED: Duration = Duration::from_secs(20);
+
+type SharedTally = Arc<Mutex<Tally>>;
+
+pub(super) struct EtcdLoad {
+    clients: BoxFuture<'static, Result<()>>,
+    tally: SharedTally,
+    api_server: Child,
+    api: Kubernetes,
+    /// For a kind that the API server serves from its watch cache, and for one that it does not.
+    histories: [History; 2],
+    _application: Application,
+}
+
+impl EtcdLoad {
+    pub(super) async fn start(db: &Database<'_>) -> Result<Self> {
+        let host = db.cluster.layout.node_name(HOSTS[0]);
+        let application = Application::new(db).await?.on_host(&host);
+        let storage = client_example("kube-apiserver", application.directory())?;
+        let api_server = start_api_server(db.cluster, &application, &storage)?;
+        let api = connect(db.cluster, &application).await?;
+        let target = db.target_of("relay").await?;
+        let tally = SharedTally::default();
+        let shared = Arc::clone(&tally);
+        let clients = spawn_in(format!("/run/netns/{host}"), async move || {
+            let client = target.long_timeout_client().await?;
+            tokio::join!(
+                repeat(WRITE_INTERVAL, &shared, |number| write(&client, number)),
+                repeat(VISIT_INTERVAL, &shared, |number| visit(&target, number)),
+                watch(&client),
+            );
+            Ok(())
+        });
+        Ok(Self {
+            clients,
+            tally,
+            api_server,
+            api,
+            histories: Default::default(),
+            _application: application,
+        })
+    }
+
+    /// Returns a function that counts the requests, also while [`Self::run`] borrows the load.
+    pub(super) fn tallies(&self) -> impl Fn() -> Tally + use<> {
+        let tally = Arc::clone(&self.tally);
+        move || *tally.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns only if a client has failed for good.
+    pub(super) async fn run(&mut self) -> Result<()> {
+        let [cached, direct] = &self.histories;
+        let ended = tokio::select! {
+            result = &mut self.clients => format!("{result:?}"),
+            status = self.api_server.wait() => format!("kube-apiserver: {status:?}"),
+            () = cached.record::<ConfigMap>(self.api.objects("default")) => String::new(),
+            () = direct.record::<Secret>(self.api.objects("default")) => String::new(),
+        };
+        Err(Error::Unexpected(format!("a client has ended: {ended}")))
+    }
+
+    /// Stops the clients, and waits until the keys have stopped changing.
+    pub(super) async fn finish(mut self) -> Result<()> {
+        drop(self.clients);
+        self.api_server.kill().await?;
+        sleep(LEASES_EXPIRED).await;
+        for history in &self.histories {
+            let errors = history.requests.errors();
+            ensure(errors.is_empty() && history.relists() == 0, || {
+                let relists = history.relists();
+                format!(
+                    "a client of kube-apiserver listed again {relists} times, and got {errors:?}"
+                )
+            })?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs `request` with ascending numbers, forever, and counts its outcomes.
+async fn repeat<F: Future<Output = Result<()>>>(
+    period: Duration,
+    tally: &SharedTally,
+    request: impl Fn(u64) -> F,
+) {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for number in 0.. {
+        ticks.tick().await;
+        let outcome = timeout(RECORD_TIMEOUT, Box::pin(request(number))).await;
+        let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+        match outcome {
+            Ok(Ok(())) => tally.succeeded += 1,
+            _ => tally.failed += 1,
+        }
+    }
+}
+
+/// Creates a key with a name that was never used, and deletes the oldest.
+async fn write(client: &Client, number: u64) -> Result<()> {
+    let key = |number: u64| format!("/load/{number:012}");
+    let mut value = vec![0; VALUE_BYTES];
+    rand::rng().fill_bytes(&mut value);
+    let mut client = client.kv_client();
+    client.put(key(number), value, None).await?;
+    // A range also removes what an earlier, failed deletion has left.
+    let old = DeleteOptions::new().with_range(key(number.saturating_sub(LIVE_KEYS)));
+    client.delete("/load/", Some(old)).await?;
+    Ok(())
+}
+
+/// Connects, and watches a key with a lease. Every second visitor leaves without cleaning up.
+async fn visit(target: &Target, number: u64) -> Result<()> {
+    let key = format!("/visitors/{number}");
+    let mut client = target.long_timeout_client().await?;
+    let lease = client.lease_grant(LEASE_SECONDS, None).await?.id();
+    let leased = PutOptions::new().with_lease(lease);
+    let put = client.put(key.clone(), "here", Some(leased)).await?;
+    let revision = put.header().map_or(0, |header| header.revision());
+    let from_put = WatchOptions::new().with_start_revision(revision);
+    let mut events = client.watch(key, Some(from_put)).await?;
+    let _renewals = client.lease_keep_alive(lease).await?;
+    loop {
+        let response = events.message().await?;
+        let response = response.ok_or_else(|| Error::Unexpected("the watch ended".to_owned()))?;
+        if !response.events().is_empty() {
+            break;
+        }
+    }
+    if number.is_multiple_of(2) {
+        client.lease_revoke(lease).await?;
+    }
+    Ok(())
+}
+
+/// Follows all keys, as a controller does, and starts again whenever the watch ends.
+async fn watch(client: &Client) {
+    loop {
+        let all = WatchOptions::new().with_prefix().with_prev_key();
+        if let Ok(mut events) = client.watch_client().watch("/", Some(all)).await {
+            while let Ok(Some(_)) = events.message().await {}
+        }
+        sleep(VISIT_INTERVAL).await;
+    }
+}
+
+/// A line for each key, with its revisions, its lease and a checksum of its value.
+pub(super) async fn contents(db: &Database<'_>) -> Result<Vec<String>> {
+    let client = db.target().await?.long_timeout_client().await?;
+    let mut client = client.kv_client().max_decoding_message_size(usize::MAX);
+    let all = client.get("", Some(GetOptions::new().with_all_keys()));
+    let all = timeout(RECORD_TIMEOUT, Box::pin(all)).await??;
+    let lines = all.kvs().iter().map(|pair| {
+        let mut checksum = DefaultHasher::new();
+        pair.value().hash(&mut checksum);
+        let revisions = (pair.create_revision(), pair.mod_revision(), pair.version());
+        let key = pair.key().escape_ascii();
+        format!("{key} {revisions:?} {} {}", pair.lease(), checksum.finish())
+    });
+    Ok(lines.collect())
+}
