@@ -208,7 +208,7 @@ impl Meter {
                     "node"
                 } else if has(LABEL_RELAY) {
                     "relay"
-                } else if has(LABEL_CLUSTER) && pod.name_any().contains("archiver") {
+                } else if has(LABEL_CLUSTER) && is_long_running(pod) {
                     "archiver"
                 } else {
                     continue;
@@ -254,6 +254,15 @@ impl Meter {
         }
         Ok(values)
     }
+}
+
+/// Tells the archiver from the pod of a verification.
+fn is_long_running(pod: &Pod) -> bool {
+    let policy = pod
+        .spec
+        .iter()
+        .find_map(|spec| spec.restart_policy.as_deref());
+    policy == Some("Always")
 }
 
 fn of_process(process: &Process, kind: &str) -> Result<Vec<(Resource, f64)>> {
