@@ -139,7 +139,12 @@ fn run(task: Task) -> Result<()> {
             forward(DIST, "install", &rest.arguments, Build)
         }
         Task::Bench(rest) => forward(BENCH, "bench", &rest.arguments, Cluster),
-        Task::Soak(rest) => forward(BENCH, "soak", &rest.arguments, Cluster),
+        Task::Soak(rest) => {
+            if rest.arguments.iter().any(|word| word == "--healthy") {
+                prometheus::prepare()?;
+            }
+            forward(BENCH, "soak", &rest.arguments, Cluster)
+        }
         Task::Crds(rest) => forward(DIST, "crds", &rest.arguments, Build),
         Task::Plugin { to } => plugin::build(to.as_deref()),
         Task::Manual { to } => manual::run(to.as_deref()),
