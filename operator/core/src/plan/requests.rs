@@ -7,7 +7,8 @@ use standby_api::reasons::{Fault, Phase};
 use standby_core::{Epoch, View};
 
 use crate::assess::{Situation, ViewRecovery};
-use crate::model::{Observation, PhaseExt};
+use crate::health::standby::{self, StandbyHealth};
+use crate::model::{NodeReport, Observation, PhaseExt};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
@@ -216,9 +217,21 @@ fn switchover(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) ->
     let is_healthy = situation.phase == Phase::Healthy;
     match switchover::readiness(ctx, view, primary, &wanted, is_healthy) {
         Readiness::Ready | Readiness::NeedsStandby(_) => accepted(wanted.why),
+        Readiness::Blocked(_) if is_reconnecting(observation, view, primary) => {
+            accepted("waiting: the standby is reconnecting to the primary")
+        }
         Readiness::Blocked(why) if is_healthy => refused(why),
         Readiness::Blocked(why) => refused(format!("{why}: {}", situation.why)),
     }
+}
+
+/// Whether a standby that runs is not connected to the primary yet. That follows every change of the
+/// view, such as the one that made the target of a switchover the standby, and ends within seconds.
+fn is_reconnecting(observation: &Observation, view: &View, primary: &NodeReport) -> bool {
+    view.synchronous.iter().any(|node| {
+        let health = standby::evaluate(observation, primary, node);
+        observation.live(node).is_some() && matches!(health, StandbyHealth::Suspected { .. })
+    })
 }
 
 fn promote(ctx: Context<'_>, situation: &Situation, request: &NodeRequest) -> Verdict {

@@ -67,6 +67,18 @@ fn switchover_to_a_replica_makes_it_synchronous_first() {
 }
 
 #[test]
+fn switchover_waits_while_its_target_reconnects_as_the_new_standby() {
+    let mut observation = observed(Some(healthy_view().with_synchronous([id(3)].into())));
+    observation.annotate(names::ANNOTATION_SWITCHOVER, "db-3@2");
+    for peer in &mut observation.report_of(1).peers {
+        peer.connected = false;
+    }
+    let plan = steady_plan(&observation);
+    assert!(!steps_down(&plan), "{plan}");
+    assert_eq!(request_outcome(&plan).0, Outcome::Accepted, "{plan}");
+}
+
+#[test]
 fn endpoint_moves_after_a_switchover_once_the_new_primary_serves() {
     let publishes = |plan: &Plan| {
         has_action(plan, |action| {
