@@ -212,7 +212,11 @@ impl Task {
                     // Every pod refuses connections until its node listens. The next line reports that.
                     let is_new = self.session.is_established() || last_error != message;
                     if is_new && !error.is_refused() {
-                        warn!(error = %message, "no session with the node");
+                        if error.is_routine() {
+                            info!(error = %message, "no session with the node");
+                        } else {
+                            warn!(error = %message, "no session with the node");
+                        }
                         last_error = message;
                     }
                     if error.is_refused() && self.link.lock().on_refused() {
@@ -351,5 +355,21 @@ impl SessionError {
     /// Whether the node's kernel reported that no process listens on the port.
     fn is_refused(&self) -> bool {
         matches!(self, Self::Connect(error) if error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
+    /// Whether only the connection has failed, as it does whenever a pod starts or stops. If that
+    /// matters, the status and an Event say so, and the log needs no warning.
+    fn is_routine(&self) -> bool {
+        match self {
+            Self::Connect(_) => true,
+            // A rejected certificate also arrives here, as invalid data.
+            Self::Session(session::SessionError::Io(error)) => matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof
+                    | io::ErrorKind::ConnectionReset
+                    | io::ErrorKind::BrokenPipe
+            ),
+            _ => false,
+        }
     }
 }

@@ -121,9 +121,8 @@ impl<R: TaskReport> Task<R> {
             if let Err(error) = ended
                 && error.to_string() != last_error
             {
-                // Every pod refuses connections until its program listens.
-                if error.is_refused() {
-                    info!("the {} refuses connections", R::TASK);
+                if error.is_routine() {
+                    info!(%error, "no session with the {}", R::TASK);
                 } else {
                     warn!(%error, "no session with the {}", R::TASK);
                 }
