@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use serde_json::json;
+use serde_json::Value;
 use tokio::time::{MissedTickBehavior, interval};
 
 use self::complaints::{Complaints, Listener};
@@ -198,26 +198,15 @@ impl Soak<'_> {
 
     async fn compare_restores(&mut self) -> Result<()> {
         for db in self.clusters {
-            // The hosts have too little CPU left for the verifications beside a restored cluster.
-            let verify = json!({"backup": {"verify": {"enabled": false}}});
-            db.patch_spec(&verify).await?;
-        }
-        for db in self.clusters {
             let original = contents(db).await?;
             backups::wait_until_restorable(db).await?;
-            let copy = Database {
-                name: format!("{}-copy", db.name),
-                ..db.clone()
-            };
-            let restore = format!(
-                "restore {} --from {} --apply --wait --timeout 4m -n {}",
-                copy.name, db.name, db.namespace
-            );
-            let arguments: Vec<&str> = restore.split(' ').collect();
-            self.plugin.text(&arguments).await?;
+            let name = format!("{}-copy", db.name);
+            let restore = ["restore", &name, "--from", &db.name, "-n", &db.namespace];
+            let manifest = beside_the_original(&self.plugin.text(&restore).await?)?;
+            let copy = Database::apply(db.cluster, &db.namespace, &manifest).await?;
             let restored = contents(&copy).await?;
-            let lines = original.iter().zip(&restored);
-            let difference = lines.clone().find(|(ours, theirs)| ours != theirs);
+            let mut lines = original.iter().zip(&restored);
+            let difference = lines.find(|(ours, theirs)| ours != theirs);
             ensure(original == restored, || {
                 let (name, ours, theirs) = (&db.name, original.len(), restored.len());
                 format!("{name} has {ours} items, and its restore {theirs}: {difference:?}")
@@ -225,13 +214,28 @@ impl Soak<'_> {
             let compared = format!("{}: items that equal their restore", db.name);
             self.results.work.insert(compared, original.len() as u64);
             self.listener.collect(self.progress).await?;
-            copy.patch_spec(&json!({"deletionProtection": false}))
-                .await?;
             let delete = format!("kubectl delete sbc {} --cascade=foreground", copy.name);
             db.cluster.api.shell(&db.namespace, &delete).await?;
         }
         Ok(())
     }
+}
+
+/// Takes out of a restore's manifest the requests for which the hosts have no CPU left, and what
+/// prevents its deletion.
+fn beside_the_original(manifest: &str) -> Result<String> {
+    let mut manifest: Value = serde_yaml::from_str(manifest)?;
+    for (parent, field) in [
+        ("metadata", "namespace"),
+        ("spec", "resources"),
+        ("spec", "relay"),
+        ("spec", "deletionProtection"),
+    ] {
+        if let Some(fields) = manifest[parent].as_object_mut() {
+            fields.remove(field);
+        }
+    }
+    Ok(serde_yaml::to_string(&manifest)?)
 }
 
 /// A line for each live key or object, with its version and a checksum.

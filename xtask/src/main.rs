@@ -49,7 +49,7 @@ enum Task {
     /// Run a benchmark: failover, zone, control-plane, detection, degraded, scrub, etcd, large, zeo, groups, backup,
     /// log, footprint or operator.
     Bench(Forwarded),
-    /// Inject random faults on the local Kubernetes and check every history.
+    /// Inject random faults on the local Kubernetes, or with --healthy, leave its clusters running.
     Soak(Forwarded),
     /// Generate the CRDs and the API reference, or check that they are up to date.
     Crds(Forwarded),

@@ -178,7 +178,7 @@ fn median(values: &[f64]) -> Option<f64> {
 pub(super) struct Meter {
     /// By their kind. A handle keeps referring to its process, so a restart is an error.
     processes: BTreeMap<String, Vec<(String, Process)>>,
-    /// The directory of each archiver's base backups.
+    /// The directory of each archiver in the bucket.
     archives: BTreeMap<String, PathBuf>,
 }
 
@@ -216,7 +216,7 @@ impl Meter {
                 pods.push((format!("{interface} {kind}"), pod.clone()));
             }
             let id = status.backup.unwrap_or_default().cluster_id;
-            let archive = format!("standby/{namespace}/{}/{id}/h-0/base", db.name);
+            let archive = format!("standby/{namespace}/{}/{id}", db.name);
             archives.insert(format!("{interface} archiver"), bucket.join(archive));
         }
         let mut processes = BTreeMap::<_, Vec<_>>::new();
@@ -285,7 +285,8 @@ fn of_process(process: &Process, kind: &str) -> Result<Vec<(Resource, f64)>> {
 /// Counts the base backups in the bucket, because the status lists only the newest.
 fn listed(directory: &Path) -> Result<f64> {
     let has = |path: &PathBuf, extension| path.with_extension(extension).exists();
-    let manifests = children(directory).filter(|(name, _)| name.ends_with(".manifest"));
+    let bases = children(directory).flat_map(|(_, history)| children(&history.join("base")));
+    let manifests = bases.filter(|(name, _)| name.ends_with(".manifest"));
     let count = manifests.filter(|(_, path)| !has(path, "retired")).count();
     ensure(count > 0, || {
         format!("{} has no base backup", directory.display())
