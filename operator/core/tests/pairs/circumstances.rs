@@ -109,6 +109,7 @@ pub fn cluster_in(circumstances: &[Circumstance], nodes: u8) -> Sim {
         data: 100 * MIB,
         memory: 200 * MIB,
         disk: 300 * MIB,
+        tenant: 0,
     };
     sim.broken.insert(BROKEN.into());
     sim.refused.insert(REFUSED.into());

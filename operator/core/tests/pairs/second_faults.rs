@@ -40,7 +40,11 @@ fn a_later_replica_is_rolled_back_once_the_standbys_host_fails() {
     let small = run.sim.host_of("db-2");
     run.sim.host_memory.insert(small, 512 * MIB);
     run.settle(|_| {});
-    assert!(run.sim.pods["db-2"].unschedulable, "{}", run.sim.text);
+    assert!(
+        run.sim.pods["db-2"].unschedulable.is_some(),
+        "{}",
+        run.sim.text
+    );
     let lost = run.sim.host_of("db-3");
     run.sim.set_host(&lost, Host::Down);
     assert_writes_resume(run);

@@ -13,6 +13,7 @@ use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWri
 use standby_operator_core::resources::backup::ANNOTATION_SUBJECT;
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
 use standby_operator_core::spec::last_healthy::Revision;
+use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
 
 use super::operator::{Environment, Operator, Services};
@@ -43,7 +44,9 @@ impl Environment for Sim {
             }
             Effect::Observe => {
                 let slices = Services::default().slices();
-                return Some(Input::Observed(Box::new(self.observe()), slices));
+                let observation = self.observe();
+                self.remember_reports(&observation);
+                return Some(Input::Observed(Box::new(observation), slices));
             }
             Effect::ScheduleBackground { round, actions } => {
                 self.run_background(round, actions.clone());
@@ -157,7 +160,43 @@ impl Sim {
             self.events.extend(events);
         }
         self.run_own_batch(schedule.actions);
+        self.check_user_secrets();
         self.resource.status = Some(schedule.status);
+    }
+
+    /// Reports a missing Secret, as the operator does when it applies the objects of the spec.
+    fn check_user_secrets(&mut self) {
+        let now = self.now();
+        let problem = self.missing_user_secret(self.spec());
+        let refusals = self.operator.reconciler.refusals();
+        match problem {
+            Some(problem) => refusals.refused(Writer::Objects, Impact::Indirect, problem, now),
+            None => refusals.clear(Writer::Objects),
+        }
+    }
+
+    /// The operator's message about the first Secret that `cluster` names and that does not exist.
+    fn missing_user_secret(&self, cluster: &ValidatedCluster) -> Option<String> {
+        let certificates = &cluster.certificates;
+        let client_ca = certificates.client_ca_secret.as_ref();
+        let password = cluster.interface_options.root_password.as_ref();
+        let named = [
+            ("spec.tls.serverSecret", certificates.server_secret.as_ref()),
+            (
+                "spec.tls.clientCASecret",
+                client_ca.map(|secret| &secret.name),
+            ),
+            (
+                "spec.etcd.auth.rootPasswordSecret",
+                password.map(|secret| &secret.name),
+            ),
+        ];
+        named.into_iter().find_map(|(field, name)| {
+            let name = name.filter(|name| self.missing_secrets.contains(*name))?;
+            Some(format!(
+                "{field}: Secret {name} does not exist, so new pods cannot start"
+            ))
+        })
     }
 
     /// Executes the actions that concern the nodes that may take over, and reports the outcome.
@@ -287,7 +326,8 @@ impl Sim {
         let pod = Pod {
             image: cluster.image.clone(),
             memory_limit: capacity::memory_limit(&spec),
-            etcd_quota: capacity::etcd_quota(&spec),
+            etcd_quota: capacity::flag_bytes(&spec, "--quota-backend-bytes="),
+            tenant_quota: capacity::flag_bytes(&spec, "--tenant-quota-bytes="),
             spec: Arc::new(spec),
             built_from: built_from(cluster),
             never_promoted: cluster.never_promoted,

@@ -15,6 +15,8 @@ pub struct Store {
     pub memory: u64,
     /// All files on a volume.
     pub disk: u64,
+    /// What the largest tenant stores.
+    pub tenant: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,10 +58,10 @@ pub(super) fn memory_limit(spec: &PodSpec) -> Option<u64> {
     Some(number.parse::<u64>().expect("a limit in Mi or Gi") * unit)
 }
 
-/// The quota in the node's flags, unless it follows the size of the disk.
-pub(super) fn etcd_quota(spec: &PodSpec) -> Option<u64> {
+/// The number in the node's flag that starts with `prefix`. A quota that follows the disk has none.
+pub(super) fn flag_bytes(spec: &PodSpec, prefix: &str) -> Option<u64> {
     let mut flags = spec.containers[0].args.iter().flatten();
-    flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes=")?.parse().ok())
+    flags.find_map(|flag| flag.strip_prefix(prefix)?.parse().ok())
 }
 
 impl Sim {
@@ -69,7 +71,7 @@ impl Sim {
         quotas.find_map(|quota| quota.refusal(new, self.pods.values()))
     }
 
-    pub(super) fn file_system_bytes(&self, name: &str) -> u64 {
+    pub fn file_system_bytes(&self, name: &str) -> u64 {
         let pvc = &self.pvcs[name];
         pvc.pending_resize.map_or(pvc.bytes, |(bytes, _)| bytes)
     }
@@ -80,8 +82,15 @@ impl Sim {
         self.pods[name].etcd_quota.unwrap_or(default)
     }
 
-    pub(super) fn is_disk_full(&self, name: &str) -> bool {
-        self.store.disk >= self.file_system_bytes(name)
+    pub fn is_disk_full(&self, name: &str) -> bool {
+        let own = self.volume(name).map_or(0, |volume| volume.used_bytes);
+        self.store.disk + own >= self.file_system_bytes(name)
+    }
+
+    /// Whether the node would refuse the writes of the largest tenant as the primary.
+    pub fn is_tenant_full(&self, name: &str) -> bool {
+        let quota = self.pods.get(name).and_then(|pod| pod.tenant_quota);
+        quota.is_some_and(|quota| self.store.tenant >= quota)
     }
 
     /// The node's memory limit, if the keys do not fit it.

@@ -112,6 +112,7 @@ impl Sim {
         self.operator.reconciler = Reconciler::default();
         self.view_response = None;
         self.endpoint_responses.clear();
+        self.last_reports.clear();
     }
 
     pub fn advance(&mut self, millis: u64) {
@@ -168,6 +169,24 @@ impl Sim {
         self.muted.insert(name.to_owned(), self.now());
     }
 
+    /// Cuts these nodes off from the operator and from all other nodes. Clients still reach them.
+    pub fn isolate(&mut self, names: &[&str]) {
+        self.isolated = names.iter().map(|name| (*name).to_owned()).collect();
+        self.partitioned.extend(self.isolated.clone());
+    }
+
+    /// Ends all partitions.
+    pub fn reconnect(&mut self) {
+        self.partitioned.clear();
+        self.isolated.clear();
+    }
+
+    /// Fills the disk of this node alone, at its present size.
+    pub fn fill_disk(&mut self, name: &str) {
+        let free = self.file_system_bytes(name).saturating_sub(self.store.disk);
+        self.volume_mut(name).used_bytes = free;
+    }
+
     /// Puts a host into the state that `state` returns for the current time.
     pub fn set_host(&mut self, name: &str, state: fn(Micros) -> Host) {
         let state = state(self.now());
@@ -176,7 +195,10 @@ impl Sim {
                 pod.process = None;
             }
         }
-        self.hosts.insert(name.to_owned(), state);
+        let previous = self.hosts.insert(name.to_owned(), state);
+        if previous.is_some_and(Host::is_down) && !state.is_down() {
+            self.recovered_at.insert(name.to_owned(), self.now());
+        }
     }
 }
 

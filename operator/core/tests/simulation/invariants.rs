@@ -42,7 +42,9 @@ impl Sim {
     pub(super) fn check_new_pod(&self, node: &str, pod: &Pod) {
         let image = &pod.image;
         let is_untried = !self.started.is_empty() && !self.started.contains(image);
-        let mut others = self.pods.iter().filter(|(name, _)| *name != node);
+        // A deleted pod lingers if its host is down.
+        let is_gone = |pod: &Pod| pod.deleting_since.is_some() && self.is_host_down(pod);
+        let mut others = (self.pods.iter()).filter(|(name, pod)| *name != node && !is_gone(pod));
         let spreads = is_untried
             && self.broken.contains(image)
             && !pod.never_promoted

@@ -61,35 +61,90 @@ impl Sim {
         let (Some(pod), Some(pvc)) = (self.pods.get(name), self.pvcs.get(name)) else {
             return;
         };
-        let can_start = pod.deleting_since.is_none()
-            && pod.process.is_none()
-            && !self.cannot_pull(name)
-            && !self.has_found_foreign_volume(name);
         let class = pvc.class.as_ref();
         let can_mount =
             !pvc.deleting && !pvc.lost && !class.is_some_and(|class| self.broken.contains(class));
-        if !can_start || !can_mount {
+        if pod.deleting_since.is_some() || pod.process.is_some() || !can_mount {
             return;
         }
-        let home = self.volume(name).and_then(|volume| volume.host.clone());
-        let host = match (pod.host.clone(), home) {
-            (Some(host), _) => Some(host),
-            (None, Some(home)) => (self.hosts[&home] == Host::Ready).then_some(home),
-            (None, None) => self.free_hosts().find(|host| self.fits(pod, host)),
-        };
-        let host = host.filter(|host| self.fits(pod, host));
-        let pod = self.pods.get_mut(name).expect("the pod exists");
-        pod.unschedulable = host.is_none();
-        if let Some(host) = host.filter(|host| !self.hosts[host].is_down()) {
+        if pod.host.is_none() {
+            self.schedule(name);
+        }
+        let pod = &self.pods[name];
+        let can_start = !self.is_host_down(pod)
+            && !self.lacks_secret(pod)
+            && !self.cannot_pull(name)
+            && !self.is_pulling(name)
+            && !self.has_found_foreign_volume(name);
+        if let Some(host) = pod.host.clone().filter(|_| can_start) {
             self.start(name, host);
         }
     }
 
-    fn fits(&self, pod: &Pod, host: &str) -> bool {
+    fn schedule(&mut self, name: &str) {
+        let pod = &self.pods[name];
+        let home = self.volume(name).and_then(|volume| volume.host.clone());
+        let hosts: Vec<String> = match home {
+            Some(home) if self.accepts(&home, pod) => vec![home],
+            Some(_) => Vec::new(),
+            None => self.free_hosts().collect(),
+        };
+        let mut result = Err("node(s) had untolerated taint or volume node affinity conflict");
+        for host in hosts {
+            result = result.or(self.check_fits(pod, &host).map(|()| host));
+        }
+        let now = self.now();
+        let pod = self.pods.get_mut(name).expect("the pod exists");
+        pod.unschedulable = result.as_ref().err().copied();
+        pod.host = result.ok();
+        if pod.host.is_some() {
+            pod.scheduled_at = now;
+        }
+    }
+
+    /// Whether the host has no taint that keeps the pod away.
+    pub(super) fn accepts(&self, host: &str, pod: &Pod) -> bool {
+        match self.hosts[host] {
+            Host::Ready => true,
+            Host::Expiring => pod.tolerates_expiry(),
+            _ => false,
+        }
+    }
+
+    /// Fails with the scheduler's words.
+    fn check_fits(&self, pod: &Pod, host: &str) -> Result<(), &'static str> {
         let memory = self.host_memory.get(host);
         let mut labels = pod.spec.node_selector.iter().flatten();
-        !labels.any(|(_, value)| self.broken.contains(value))
-            && memory.is_none_or(|memory| pod.memory_limit <= Some(*memory))
+        if labels.any(|(_, value)| self.broken.contains(value)) {
+            Err("node(s) didn't match Pod's node affinity/selector")
+        } else if self.hosts_lack_cpu {
+            Err("Insufficient cpu")
+        } else if memory.is_some_and(|memory| pod.memory_limit > Some(*memory)) {
+            Err("Insufficient memory")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the kubelet cannot set up the pod's volumes. It does that only before the first start.
+    pub(super) fn lacks_secret(&self, pod: &Pod) -> bool {
+        let volumes = pod.spec.volumes.iter().flatten();
+        let mut secrets = volumes
+            .filter_map(|volume| volume.secret.as_ref())
+            .filter(|secret| secret.optional != Some(true))
+            .filter_map(|secret| secret.secret_name.as_ref());
+        pod.last_run.is_none() && secrets.any(|name| self.missing_secrets.contains(name))
+    }
+
+    /// Whether the pod's host is pulling its image, and will succeed.
+    pub fn is_pulling(&self, name: &str) -> bool {
+        let pod = &self.pods[name];
+        let is_new = |host: &String| !self.pulled.contains(&(host.clone(), pod.image.clone()));
+        self.now().since(pod.scheduled_at).as_millis() < self.pull_ms
+            && pod.host.as_ref().is_some_and(is_new)
+            && !self.is_host_down(pod)
+            && !self.lacks_secret(pod)
+            && !self.cannot_pull(name)
     }
 
     /// Whether the container has exited because its volume belongs to another cluster.
@@ -114,7 +169,7 @@ impl Sim {
         };
         process.feed.subscription = pod.never_promoted.then(streaming);
         pod.process = Some(process);
-        pod.host = Some(host);
+        self.pulled.insert((host, pod.image.clone()));
         pod.last_run = Some(run);
         pod.exit_unreported = false;
         self.started.insert(pod.image.clone());

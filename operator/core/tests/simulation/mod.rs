@@ -7,7 +7,8 @@
 //!    and pushing it.
 //! 2. The [`kubelets`] terminate, schedule and start pods.
 //! 3. A client sends one write to every primary. The [`nodes`] are simplified: they adopt views by the real
-//!    rules, but replicate instantly. A primary whose [`capacity`] is used up refuses the write.
+//!    rules, but replicate instantly. A primary whose [`capacity`] is used up refuses the write, and a
+//!    follower whose disk is full does not acknowledge it.
 //!
 //! The operator sees only its [`observation`] of this state. Every plan is checked against the
 //! [`invariants`], which read the state itself, and is added to the [`transcript`]. The [`feed`] connects two
@@ -37,7 +38,7 @@ use standby_api::reasons::Phase;
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
-use standby_operator_core::model::{BackupFacts, Event, RelayHosts};
+use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};
 use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
@@ -69,6 +70,8 @@ pub struct Sim {
     /// The responses that the operator has not received yet.
     view_response: Option<Box<StandbyView>>,
     endpoint_responses: Vec<Family>,
+    /// The last report that the operator has received from each node's present pod.
+    last_reports: BTreeMap<String, NodeReport>,
 
     // The Kubernetes objects. Pods and PVCs have the name of their node.
     pub resource: StandbyCluster,
@@ -77,6 +80,8 @@ pub struct Sim {
     pub pvcs: BTreeMap<String, Pvc>,
     pub volumes: BTreeMap<String, Volume>,
     pub hosts: BTreeMap<String, Host>,
+    /// When each host that was down became ready again.
+    recovered_at: BTreeMap<String, Micros>,
     /// The zone of each host that has one.
     pub zones: BTreeMap<String, String>,
     /// The pod behind the read-write Service.
@@ -94,20 +99,32 @@ pub struct Sim {
     pub broken: BTreeSet<String>,
     /// The API server refuses pods with these images.
     pub refused: BTreeSet<String>,
+    /// The Secrets that do not exist. A pod that mounts one gets a host, and stays in `ContainerCreating`.
+    pub missing_secrets: BTreeSet<String>,
     /// The nodes that the operator cannot reach.
     pub partitioned: BTreeSet<String>,
+    /// Those of them that reach each other, but no other node. See [`Self::isolate`].
+    isolated: BTreeSet<String>,
     /// The nodes whose messages do not reach the primary, and since when. The other direction works.
     pub muted: BTreeMap<String, Micros>,
     /// Whether new volumes are tied to the host they were created on.
     pub local_volumes: bool,
     /// Whether a node receives writes only while the primary waits for it.
     pub replicas_lag: bool,
-    /// The size of the database on every node.
+    /// The size of the database on every node. [`Volume::used_bytes`] adds to it on one.
     pub store: Store,
     /// The namespace's quotas, in the order in which the API server checks them.
     pub quotas: Vec<ResourceQuota>,
     /// The highest memory limit that fits a host, for the hosts that are short of memory.
     pub host_memory: BTreeMap<String, u64>,
+    /// Whether other pods have taken the CPU of all hosts, so that no further pod is scheduled.
+    pub hosts_lack_cpu: bool,
+    /// How long a host takes to pull an image for the first time.
+    pub pull_ms: u64,
+    /// The hosts and the images with which they have started a container.
+    pulled: BTreeSet<(String, String)>,
+    /// Whether the storage classes have `allowVolumeExpansion`.
+    pub allows_expansion: bool,
     /// Whether a file system grows only when a new pod mounts it.
     pub expands_offline: bool,
     /// Whether the API server refuses to expand a PVC.
@@ -168,6 +185,8 @@ impl Sim {
             zones: BTreeMap::new(),
             view_response: None,
             endpoint_responses: Vec::new(),
+            last_reports: BTreeMap::new(),
+            recovered_at: BTreeMap::new(),
             view: None,
             pods: BTreeMap::new(),
             pvcs: BTreeMap::new(),
@@ -180,13 +199,19 @@ impl Sim {
             counter: 0,
             broken: BTreeSet::new(),
             refused: BTreeSet::new(),
+            missing_secrets: BTreeSet::new(),
             partitioned: BTreeSet::new(),
+            isolated: BTreeSet::new(),
             muted: BTreeMap::new(),
             local_volumes: false,
             replicas_lag: false,
             store: Store::default(),
             quotas: Vec::new(),
             host_memory: BTreeMap::new(),
+            hosts_lack_cpu: false,
+            pull_ms: 0,
+            pulled: BTreeSet::new(),
+            allows_expansion: true,
             expands_offline: false,
             refuses_expansion: false,
             is_throttled: false,

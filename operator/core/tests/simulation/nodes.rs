@@ -105,9 +105,20 @@ impl Sim {
         };
         is_candidate(primary)
             && is_candidate(follower)
+            && !self.are_separated(&primary.name, &follower.name)
             && source.adopted.is_some()
             && source.adopted == target.adopted
             && source.feeds(target)
+    }
+
+    /// Whether a partition runs between two nodes.
+    pub(super) fn are_separated(&self, one: &str, other: &str) -> bool {
+        self.isolated.contains(one) != self.isolated.contains(other)
+    }
+
+    /// Whether the follower has no space for the writes that the primary admits.
+    pub(super) fn cannot_append(&self, primary: &str, follower: &str) -> bool {
+        self.is_disk_full(follower) && !self.is_full(primary)
     }
 
     pub(super) fn follows_or_leads(&self, name: &str) -> bool {
@@ -198,8 +209,12 @@ impl Sim {
         let source = self.disk(name).expect("the node is primary");
         let view = self.adopted_view(name);
         let awaited = self.awaited_by(name);
-        let responds =
-            |node: &&NodeId| self.linked(&primary, node) && !self.muted.contains_key(&node.name);
+        let is_stuck =
+            |node: &NodeId| self.linked(&primary, node) && self.cannot_append(name, &node.name);
+        let is_blocked = awaited.iter().any(is_stuck);
+        let responds = |node: &&NodeId| {
+            self.linked(&primary, node) && !self.muted.contains_key(&node.name) && !is_stuck(node)
+        };
         let in_sync: Vec<NodeId> = awaited.iter().filter(responds).cloned().collect();
         let mut log = source.log.clone();
         let is_accepted = view.can_acknowledge() && !self.is_full(name);
@@ -216,7 +231,8 @@ impl Sim {
             self.linked(&primary, &id) && (!self.replicas_lag || awaited.contains(&id))
         };
         let mut receivers = self.running_nodes();
-        receivers.retain(|other| other == name || is_fed(other));
+        receivers
+            .retain(|other| other == name || (is_fed(other) && !self.cannot_append(name, other)));
         if let Some(write) = write {
             self.check_nothing_lost(name, view, &log);
             log.push(write);
@@ -225,7 +241,10 @@ impl Sim {
         for receiver in receivers {
             self.volume_mut(&receiver).log.clone_from(&log);
         }
-        self.process_mut(name).in_sync.extend(in_sync);
+        let now = self.now();
+        let process = self.process_mut(name);
+        process.in_sync.extend(in_sync);
+        process.blocked_since = is_blocked.then(|| process.blocked_since.unwrap_or(now));
         write
     }
 

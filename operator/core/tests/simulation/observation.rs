@@ -9,7 +9,7 @@ use standby_core::{
 use standby_operator_core::model::{
     Capabilities, Container, CpuPressure, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
     Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream,
-    cluster_facts,
+    WriteStall, cluster_facts,
 };
 
 use super::{Host, Pod, Pvc, Sim};
@@ -41,11 +41,21 @@ impl Sim {
         observation
     }
 
+    /// Keeps the reports of `observation`, as the operator's link to each pod does.
+    pub(super) fn remember_reports(&mut self, observation: &Observation) {
+        let nodes = observation.nodes.iter().chain(&observation.replicas);
+        let reports = nodes.filter_map(|(name, facts)| Some((name.clone(), facts.report.clone()?)));
+        self.last_reports = reports.collect();
+    }
+
     fn node_facts(&self, name: &str) -> NodeFacts {
         let pod = self.pods.get(name);
         let pvc = self.pvcs.get(name);
         let host = pod.and_then(|pod| pod.host.as_ref());
         let report = self.report(name);
+        let last_report = self.last_reports.get(name);
+        let last_report =
+            last_report.filter(|report| pod.is_some_and(|pod| pod.uid == report.pod_uid));
         let mut facts = NodeFacts {
             pod: pod.map(|pod| self.pod_facts(name, pod)),
             pvc: pvc.map(|pvc| self.pvc_facts(name, pvc)),
@@ -58,7 +68,7 @@ impl Sim {
                 (None, Some(_)) => Stream::Lost(Loss::Refused),
                 (None, None) => Stream::None,
             },
-            report,
+            report: report.or_else(|| last_report.cloned()),
         };
         // A group is far away, so its partition also cuts its hosts off from the API server.
         if facts.never_promoted && self.partitioned.contains(name) {
@@ -94,20 +104,25 @@ impl Sim {
             resize_pending_since: pvc.pending_resize.map(|(_, since)| since),
             class: pvc.class.clone(),
             created_for_class: pvc.class.clone(),
-            expandable: Some(true),
+            expandable: Some(self.allows_expansion),
             ..PvcFacts::default()
         }
     }
 
     fn pod_facts(&self, name: &str, pod: &Pod) -> PodFacts {
         let host = pod.host.as_ref();
+        let ready_since = host.filter(|_| !self.is_host_down(pod)).map(|host| {
+            let recovered_at = self.recovered_at.get(host).copied();
+            pod.scheduled_at.max(recovered_at.unwrap_or(Micros(0)))
+        });
         PodFacts {
             uid: pod.uid.clone(),
             ip: host.map(|_| pod.ip.clone()),
             host: host.cloned(),
             zone: host.and_then(|host| self.zones.get(host)).cloned(),
-            cordoned: host
-                .is_some_and(|host| matches!(self.hosts[host], Host::Cordoned | Host::Expiring)),
+            cordoned: host.is_some_and(|host| !self.is_host_down(pod) && !self.accepts(host, pod)),
+            host_ready_since: ready_since.unwrap_or(Micros(0)),
+            sandbox_pending_since: ready_since.filter(|_| self.lacks_secret(pod)),
             host_expiring_since: host
                 .filter(|host| self.hosts[*host] == Host::Expiring)
                 .map(|_| pod.since),
@@ -119,10 +134,13 @@ impl Sim {
             image: Some(pod.image.clone()),
             since: pod.since,
             created_at: pod.created_at,
-            waiting_reason: if self.cannot_pull(name) {
+            waiting_reason: if let Some(why) = pod.unschedulable {
+                format!(
+                    "Unschedulable: 0/{} nodes are available: {why}",
+                    self.hosts.len()
+                )
+            } else if host.is_some() && !self.lacks_secret(pod) && self.cannot_pull(name) {
                 "ImagePullBackOff".into()
-            } else if pod.unschedulable {
-                "Unschedulable".into()
             } else {
                 String::new()
             },
@@ -188,10 +206,8 @@ impl Sim {
             } else {
                 Vec::new()
             },
-            link: view.filter(|_| follows).map(|view| PrimaryLink {
-                state: self.link_state(&view.primary, &node),
-                ..PrimaryLink::default()
-            }),
+            link: (view.filter(|_| follows)).map(|view| self.link(&view.primary, &node)),
+            stall: self.stall(&node).filter(|_| role == NodeRole::Primary),
             refusal: if disk.refused {
                 "its state is unreadable".into()
             } else {
@@ -231,6 +247,35 @@ impl Sim {
         })
     }
 
+    /// The full followers that the node's writes wait for.
+    fn stall(&self, primary: &NodeId) -> Option<WriteStall> {
+        let since = self.process(&primary.name)?.blocked_since?;
+        let mut nodes = Vec::from_iter(self.awaited_by(&primary.name));
+        nodes.retain(|node| {
+            self.linked(primary, node) && self.cannot_append(&primary.name, &node.name)
+        });
+        (!nodes.is_empty()).then(|| WriteStall {
+            waiting: self.now().since(since),
+            local_disk: false,
+            nodes,
+        })
+    }
+
+    fn link(&self, primary: &NodeId, follower: &NodeId) -> PrimaryLink {
+        if self.are_separated(&primary.name, &follower.name) {
+            return PrimaryLink {
+                state: LinkState::Silent,
+                silent: Micros::from_millis(5_000),
+                phi: 40.0,
+                ..PrimaryLink::default()
+            };
+        }
+        PrimaryLink {
+            state: self.link_state(primary, follower),
+            ..PrimaryLink::default()
+        }
+    }
+
     fn link_state(&self, primary: &NodeId, follower: &NodeId) -> LinkState {
         if self.process(&primary.name).is_none() {
             LinkState::Refused
@@ -241,14 +286,19 @@ impl Sim {
         }
     }
 
-    /// The followers of a primary whose log ends at `last`. Each counts as caught up.
+    /// The followers of a primary whose log ends at `last`. Each counts as caught up unless its disk is full.
     fn peers(&self, primary: &NodeId, last: Index) -> Vec<Peer> {
         let process = self.process(&primary.name).expect("the node is primary");
         let awaited = self.awaited_by(&primary.name);
         let peer = |node: NodeId| {
             let muted_since = self.muted.get(&node.name);
             Peer {
-                durable: last,
+                durable: match self.volume(&node.name) {
+                    Some(volume) if self.is_disk_full(&node.name) => {
+                        last.min(Index(volume.log.len() as u64))
+                    }
+                    _ => last,
+                },
                 silent: muted_since.map_or(Micros(0), |since| self.now().since(*since)),
                 phi: muted_since.map_or(0.0, |_| 40.0),
                 connected: self.linked(primary, &node),

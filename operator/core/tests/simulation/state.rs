@@ -20,9 +20,11 @@ pub struct Pod {
     /// The limits in that spec, in bytes.
     pub memory_limit: Option<u64>,
     pub etcd_quota: Option<u64>,
+    pub tenant_quota: Option<u64>,
     pub created_at: Option<Timestamp>,
-    /// The scheduler has found no host for it.
-    pub unschedulable: bool,
+    /// Why the scheduler has found no host for it.
+    pub unschedulable: Option<&'static str>,
+    pub scheduled_at: Micros,
     /// The hash of its spec.
     pub built_from: String,
     /// Its node never takes over, and replicates through the feed.
@@ -40,6 +42,17 @@ pub struct Pod {
     pub broken: bool,
 }
 
+impl Pod {
+    /// Whether the pod may be scheduled on a host that Karpenter is removing.
+    pub fn tolerates_expiry(&self) -> bool {
+        let mut tolerations = self.spec.tolerations.iter().flatten();
+        tolerations.any(|toleration| {
+            let key = toleration.key.as_deref();
+            key.is_none_or(|key| key == "karpenter.sh/disrupted")
+        })
+    }
+}
+
 /// The in-memory state of a running node.
 #[derive(Clone, Debug, Default)]
 pub struct Process {
@@ -50,6 +63,8 @@ pub struct Process {
     /// The pending standbys, and those of all awaited nodes that are in sync (V4).
     pub awaited: BTreeSet<NodeId>,
     pub in_sync: BTreeSet<NodeId>,
+    /// Since when a write has waited for a follower whose disk is full.
+    pub blocked_since: Option<Micros>,
     pub scrub_requests: Vec<String>,
     pub feed_config: FeedConfig,
     pub feed: FeedReport,
@@ -85,6 +100,7 @@ pub struct Volume {
     pub adopted: Option<View>,
     /// Only acknowledged writes are ever appended.
     pub log: Vec<Write>,
+    /// What this volume holds in addition to the store, such as another program's files.
     pub used_bytes: u64,
     /// Since when it has damage, which only a scrub or a resync from it finds.
     pub damaged_at: Option<Micros>,
