@@ -2192,7 +2192,7 @@ spec:
                       format: int64
                       type: integer
                     losesUpTo:
-                      description: Highest log index that may have been acknowledged. Unset if unknown.
+                      description: Highest known log index that may have been acknowledged. Unset if unknown.
                       format: int64
                       type: integer
                     node:
@@ -2477,7 +2477,7 @@ spec:
                       format: int64
                       type: integer
                     losesUpTo:
-                      description: Highest log index of an acknowledged write that may be lost; the approval must name at least this index. Unset if nothing is lost or the index is unknown.
+                      description: Highest known log index that may be lost; the approval must name at least this index. If cost calls the loss unknown, later writes may be lost too. Unset if nothing is lost or no index is known.
                       format: int64
                       type: integer
                     node:

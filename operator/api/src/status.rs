@@ -67,8 +67,9 @@ pub struct OptionStatus {
     /// The consequences of the action, in one sentence.
     #[schemars(length(max = 1024))]
     pub cost: String,
-    /// Highest log index of an acknowledged write that may be lost; the approval must name at least
-    /// this index. Unset if nothing is lost or the index is unknown.
+    /// Highest known log index that may be lost; the approval must name at least this index. If cost
+    /// calls the loss unknown, later writes may be lost too. Unset if nothing is lost or no index is
+    /// known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loses_up_to: Option<i64>,
     /// The epoch that the request or approval must name.
@@ -124,7 +125,7 @@ pub struct DataLoss {
     pub node: String,
     /// Index of the promoted node's last log entry. Later entries are lost.
     pub from: i64,
-    /// Highest log index that may have been acknowledged. Unset if unknown.
+    /// Highest known log index that may have been acknowledged. Unset if unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub loses_up_to: Option<i64>,
     /// The user who approved the loss.

@@ -344,7 +344,7 @@ impl<'a> Planner<'a> {
         let record = loss.record.clone();
         let message = format!(
             "{} takes over from {} in epoch {} and may lack writes acknowledged after entry {}, \
-             up to entry {}: accepted by {}: {}",
+             which are known up to entry {}: accepted by {}: {}",
             record.node,
             view.primary.name,
             next.epoch,

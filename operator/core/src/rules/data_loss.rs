@@ -46,6 +46,17 @@ pub(crate) fn is_in_sync(ctx: Context<'_>, view: &View, report: &NodeReport) -> 
         && ctx.tracker.committed.missing_from(view, report).is_none()
 }
 
+/// Whether a node reports now whose log is known to hold every acknowledged write, so that
+/// [`highest_at_risk`] is an upper bound. Writes may have continued after an earlier report, and a
+/// restarted node may have lost those that the operator never saw.
+pub(crate) fn has_witness(ctx: Context<'_>, view: &View) -> bool {
+    ctx.observation.live_reports().any(|report| {
+        is_in_sync(ctx, view, report)
+            && !report.refuses_own_volume()
+            && !report.log_may_be_truncated(view)
+    })
+}
+
 /// `<namespace>/<name>`, the form in which an approval must name the cluster.
 pub(crate) fn qualified_name(observation: &Observation) -> String {
     let cluster = &observation.cluster;

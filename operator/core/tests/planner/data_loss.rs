@@ -56,12 +56,46 @@ fn blocked_failover_lists_the_options_and_their_costs() {
              until it is back",
             "wait db-2: bring db-2 back: loses nothing, if its volume is intact; writes wait until \
              it is back",
-            "acceptDataLoss db-3: LOSES up to 30 acknowledged entries, as far as is known: db-3 \
-             ends at 90, and 120 may have been acknowledged",
+            "acceptDataLoss db-3: LOSES an unknown number of acknowledged entries: db-3 ends at \
+             90, and 120 may have been acknowledged, PERHAPS MORE, because no node that was in \
+             sync is reachable with all of its data",
         ]
     );
     let loss = &plan.options[2];
     assert_eq!((loss.loses_up_to, loss.epoch), (Some(120), Some(2)));
+}
+
+#[test]
+fn a_loss_has_a_number_only_while_an_in_sync_node_reports() {
+    let cost = |change: fn(&mut Observation)| {
+        let mut observation = observed(Some(healthy_view()));
+        // The fence keeps the standby from taking over.
+        observation.annotate(names::ANNOTATION_FENCE, "db-2");
+        observation.report_of(2).last.index = Index(40);
+        observation.lose(1);
+        observation.pod_of(1).container.exited = true;
+        change(&mut observation);
+        let plan = steady_plan(&observation);
+        let mut options = plan.options.iter();
+        let offer = options.find(|option| option.action.as_str() == "acceptDataLoss");
+        offer.unwrap_or_else(|| panic!("{plan}")).cost.clone()
+    };
+    let witnessed = cost(|_| {});
+    assert!(witnessed.starts_with("LOSES up to 30 "), "{witnessed}");
+    let doubts: [fn(&mut Observation); 4] = [
+        // Its last report matches the replica's, as when writes continued behind a partition.
+        |observation| {
+            observation.report_of(2).last.index = Index(10);
+            observation.lose(2);
+        },
+        |observation| observation.lose(2),
+        |observation| observation.report_of(2).log_unconfirmed = true,
+        |observation| observation.report_of(2).refusal = "its state is unreadable".into(),
+    ];
+    for doubt in doubts {
+        let cost = cost(doubt);
+        assert!(cost.starts_with("LOSES an unknown number of "), "{cost}");
+    }
 }
 
 #[test]

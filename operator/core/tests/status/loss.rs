@@ -44,12 +44,12 @@ fn a_new_operator_offers_the_same_loss_as_the_one_that_saw_the_rollback() {
     tracker.observe(&healthy, moment(1).now);
     let mut stored = status_of(&rolled_back(), &mut tracker, None, moment(2));
     stored.committed = tracker.committed_status(&healthy, "uid");
-    assert!(offer(&stored).starts_with("LOSES up to 7 "));
+    assert!(offer(&stored).contains("ends at 5, and 12 may have been acknowledged"));
     assert_eq!(offer(&after_restart(&stored)), offer(&stored));
 
     // The first operator stopped before it made an offer.
     stored.options.clear();
     let status = after_restart(&stored);
-    assert!(offer(&status).starts_with("LOSES up to 5 "));
+    assert!(offer(&status).contains("ends at 5, and 10 may have been acknowledged"));
     assert!(offer(&status).contains("PERHAPS MORE"));
 }

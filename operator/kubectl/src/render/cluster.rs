@@ -390,12 +390,12 @@ fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
     let rows = losses.iter().map(|loss| {
         let up_to = loss
             .loses_up_to
-            .map_or("an unknown index".to_owned(), |index| index.to_string());
+            .map_or_else(String::new, |index| format!(", known up to {index}"));
         vec![
             loss.epoch.to_string(),
             age(loss.time.0, now),
             loss.node.clone(),
-            format!("after {} up to {up_to}", loss.from),
+            format!("after {}{up_to}", loss.from),
             loss.by.clone(),
             loss.why.clone(),
         ]

@@ -201,10 +201,7 @@ pub(super) fn promote_with_loss(
         by: &loss.approval.by,
         why: &loss.approval.reason,
     })?;
-    let message = format!(
-        "promoting {node}; the writes it is missing, up to index {}, will be lost",
-        loss.loses_up_to
-    );
+    let message = format!("promoting {node}; the writes it is missing will be lost");
     let goal = Goal::outcome(names::ANNOTATION_ACCEPT_DATA_LOSS, &value);
     let mut change = Change::new("promote", message, goal)
         .annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, Some(value))

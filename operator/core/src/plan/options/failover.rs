@@ -5,8 +5,8 @@ use standby_api::reasons::{Fault, Phase};
 use standby_core::View;
 
 use super::option::{
-    ManualAction, ManualOption, TROUBLESHOOTING_PAGE, annotate_command, deleted_pvc_warning,
-    lost_entries, restart_command, unready_host,
+    ManualAction, ManualOption, TROUBLESHOOTING_PAGE, annotate_command, deleted_pvc_warning, loss,
+    restart_command, unready_host,
 };
 use crate::assess::{Situation, standby_targets};
 use crate::health::primary::refusing_replicas;
@@ -100,21 +100,10 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
     let cluster = data_loss::qualified_name(observation);
     let epoch = view.epoch;
     let at_risk = data_loss::highest_at_risk(ctx, view);
-    let mut reports = observation.last_reports();
-    let has_in_sync_node = reports.any(|report| data_loss::is_in_sync(ctx, view, report));
-    let caveat = if has_in_sync_node {
-        ""
-    } else {
-        "; PERHAPS MORE: no node that was in sync is reachable with all of its data"
-    };
+    let has_witness = data_loss::has_witness(ctx, view);
     let option = |report: &NodeReport| {
         let name = &report.node.name;
-        let last = report.last.index;
-        let entries = lost_entries(last, at_risk, has_in_sync_node);
-        let cost = format!(
-            "LOSES {entries} acknowledged entries, as far as is known: {name} ends at \
-             {last}, and {at_risk} may have been acknowledged{caveat}"
-        );
+        let cost = loss(report, at_risk, has_witness);
         let approval = format!(
             r#"{{"cluster":"{cluster}","epoch":{epoch},"node":"{name}","losesUpTo":{at_risk},"by":"YOUR NAME","why":"THE REASON"}}"#
         );

@@ -5,7 +5,7 @@ use std::fmt;
 use standby_api::names;
 use standby_core::Index;
 
-use crate::model::{HostFacts, Observation};
+use crate::model::{HostFacts, NodeReport, Observation};
 
 /// The page that option texts refer to.
 pub(super) const TROUBLESHOOTING_PAGE: &str = "docs/troubleshooting.md";
@@ -66,7 +66,7 @@ pub struct ManualOption {
     pub node: Option<String>,
     /// What it would cost.
     pub cost: String,
-    /// The highest index that it may lose.
+    /// The highest known index that it may lose, which an approval must name.
     pub loses_up_to: Option<u64>,
     /// The epoch that the request must name.
     pub epoch: Option<u64>,
@@ -150,13 +150,22 @@ pub(super) fn deleted_pvc_warning(observation: &Observation, name: &str) -> Opti
     })
 }
 
-/// How many entries a node that ends at `last` may lack, in words that complete "LOSES ... entries".
+/// What promoting the node of `report` loses, if entries up to `at_risk` are known.
 ///
-/// Without an in-sync node to compare with, a difference of zero proves nothing: that node may have been
-/// further ahead, and a salvaged node has skipped indexes.
-pub(super) fn lost_entries(last: Index, at_risk: Index, has_in_sync_node: bool) -> String {
-    match at_risk.0.saturating_sub(last.0) {
-        0 if !has_in_sync_node => "an unknown number of".to_owned(),
-        count => format!("up to {count}"),
+/// A number needs a witness. Without one, any number of writes may have followed the last report.
+pub(super) fn loss(report: &NodeReport, at_risk: Index, has_witness: bool) -> String {
+    let last = report.last.index;
+    let known = format!(
+        "{} ends at {last}, and {at_risk} may have been acknowledged",
+        report.node.name
+    );
+    if has_witness {
+        let count = at_risk.0.saturating_sub(last.0);
+        format!("LOSES up to {count} acknowledged entries, as far as is known: {known}")
+    } else {
+        format!(
+            "LOSES an unknown number of acknowledged entries: {known}, PERHAPS MORE, because no \
+             node that was in sync is reachable with all of its data"
+        )
     }
 }

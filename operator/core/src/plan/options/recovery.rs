@@ -3,9 +3,7 @@
 use standby_api::names;
 use standby_core::View;
 
-use super::option::{
-    ManualAction, ManualOption, annotate_command, deleted_pvc_warning, lost_entries,
-};
+use super::option::{ManualAction, ManualOption, annotate_command, deleted_pvc_warning, loss};
 use crate::assess::{Situation, ViewRecovery};
 use crate::model::{NodeFacts, NodeRole, Observation, Recovery};
 use crate::rules::data_loss;
@@ -107,18 +105,11 @@ fn unaccounted_nodes<'a>(observation: &'a Observation, highest: &View) -> Vec<&'
 /// Describes the certain loss when no promotable node has every acknowledged write. Empty
 /// otherwise.
 fn known_loss(observation: &Observation, situation: &Situation, recovery: &Recovery) -> String {
-    let (Some(at_risk), Some(next_primary)) = (recovery.loses_up_to, &situation.next_primary)
-    else {
-        return String::new();
-    };
-    let last = observation
-        .live(next_primary)
-        .map(|report| report.last.index)
-        .unwrap_or_default();
-    let entries = lost_entries(last, at_risk, false);
-    format!(
-        "LOSES {entries} acknowledged entries, as far as is known: {} ends at {last}, and \
-         {at_risk} may have been acknowledged, PERHAPS MORE; and ",
-        next_primary.name
-    )
+    let next_primary = situation.next_primary.as_ref();
+    let report = next_primary.and_then(|node| observation.live(node));
+    match (report, recovery.loses_up_to) {
+        // The unreachable nodes may have had a later view, so no report is a witness.
+        (Some(report), Some(at_risk)) => format!("{}; and ", loss(report, at_risk, false)),
+        _ => String::new(),
+    }
 }
