@@ -2,7 +2,7 @@
 //!
 //! A cluster that has started is never restored in place, because its volumes may still return.
 
-use standby_api::reasons::Phase;
+use standby_api::v1alpha1::reasons::{BackupReason, Phase};
 use standby_api::{OptionStatus, names};
 
 use super::Pass;
@@ -16,7 +16,8 @@ use crate::status::fields::{saturating_i64, truncate_text};
 const ACTION: &str = "restore";
 
 impl Pass<'_> {
-    /// `archived` is the index up to which the archive is known to reach.
+    /// `archived` is the index up to which the archive is known to reach. Without one, no base backup
+    /// has been seen, and a restore would find nothing.
     pub(super) fn offer_restore(&mut self, archive: &Archive, archived: Option<i64>) {
         let inputs = self.inputs;
         if !matches!(
@@ -29,13 +30,9 @@ impl Pass<'_> {
         let mut copies = observation
             .live_reports()
             .filter(|report| has_data(report) && !report.refuses_own_volume());
-        let has_no_base = inputs
-            .catalog()
-            .is_some_and(|catalog| catalog.bases.is_empty());
-        let adds_nothing = archived.is_some_and(|archived| {
-            copies.any(|report| saturating_i64(report.last.index.0) >= archived)
-        });
-        if has_no_base || adds_nothing {
+        let adds_writes =
+            |archived| copies.all(|report| saturating_i64(report.last.index.0) < archived);
+        if !archived.is_some_and(adds_writes) {
             return;
         }
         let is_empty = |facts: &NodeFacts| {
@@ -58,7 +55,14 @@ impl Pass<'_> {
         } else {
             ("if no in-sync node comes back,", "")
         };
-        let advice = format!("{premise} restore the backup at {location}");
+        // A restore reads the store with the archiver's settings, but needs no node.
+        let failure = inputs.report().and_then(|report| report.failure.as_ref());
+        let obstacle = failure
+            .filter(|(reason, _)| reason != BackupReason::SourceUnreachable.as_str())
+            .map_or_else(String::new, |(reason, _)| {
+                format!(" check the archiver's failure ({reason}), and")
+            });
+        let advice = format!("{premise}{obstacle} restore the backup at {location}");
         let option = OptionStatus {
             action: ACTION.to_owned(),
             node: None,

@@ -1,10 +1,11 @@
 //! When a blocked cluster is offered its archive.
 
+use serde_json::json;
 use standby_core::Index;
-use standby_operator_core::model::LinkState;
+use standby_operator_core::model::{ArchiveReport, LinkState};
 
-use super::World;
-use crate::support::ObservationExt;
+use super::{World, store};
+use crate::support::{ObservationExt, healthy_view};
 
 #[test]
 fn the_archive_is_offered_only_if_it_can_restore_more_than_a_reachable_node_has() {
@@ -67,4 +68,35 @@ fn a_salvage_with_losses_is_not_offered_as_a_loss_of_nothing() {
     world.pass();
     let cost = cost_of(&world, "acceptDataLoss").expect("a forced promotion is offered");
     assert!(!cost.starts_with("LOSES up to 0 "), "{cost}");
+}
+
+#[test]
+fn a_store_that_never_got_a_backup_is_not_offered() {
+    let mut world = World::new(json!({"backup": {"store": store()}}), Some(healthy_view()));
+    world.report = Some(ArchiveReport {
+        failure: Some(("AccessDenied".into(), "the key is wrong".into())),
+        ..ArchiveReport::default()
+    });
+    world.pass();
+    world.observation = blocked().observation;
+    world.pass();
+    assert!(cost_of(&world, "acceptDataLoss").is_some());
+    assert_eq!(cost_of(&world, "restore"), None);
+    assert!(!world.condition("Stalled").contains("restore the backup"));
+}
+
+#[test]
+fn a_known_backup_is_offered_with_what_keeps_the_archiver_from_the_store() {
+    for (reason, is_named) in [("AccessDenied", true), ("SourceUnreachable", false)] {
+        let mut world = blocked();
+        world.observation.report_of(3).last.index = Index(9);
+        world.report = Some(ArchiveReport {
+            failure: Some((reason.into(), "it fails".into())),
+            ..ArchiveReport::default()
+        });
+        world.change_leader();
+        world.pass();
+        let cost = cost_of(&world, "restore").expect("the status lists a base backup");
+        assert_eq!(cost.contains(reason), is_named, "{cost}");
+    }
 }

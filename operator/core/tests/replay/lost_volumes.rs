@@ -45,6 +45,13 @@ fn with_backups() -> Sim {
     );
     sim.settle_in(Phase::Healthy);
     assert_eq!(option(&sim, "restore"), None);
+    // The simulated archiver lists no catalog, so the status gets a base backup here.
+    let backup = sim
+        .resource
+        .status
+        .as_mut()
+        .and_then(|status| status.backup.as_mut());
+    backup.expect("the status of the backups").archived_index = Some(1);
     sim
 }
 
