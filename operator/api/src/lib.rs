@@ -24,6 +24,8 @@ pub mod names;
 pub mod orders;
 pub mod placement;
 pub mod profile;
+#[doc(hidden)]
+pub mod quantity;
 mod reference;
 mod schemas;
 pub mod site;

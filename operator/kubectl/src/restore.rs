@@ -1,22 +1,26 @@
 //! `restore`: the manifest of a new cluster that starts from another's backups.
 
+mod copy;
+
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use kube::ResourceExt;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::api::ListParams;
+use kube::{Api, ResourceExt};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::names;
 use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
 use standby_api::v1alpha1::{
     Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
 };
+use standby_api::{names, quantity};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::{Format, Restore};
-use crate::client::ApiClient;
+use crate::client::{ApiCall, ApiClient, with_timeout};
 use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
@@ -32,12 +36,22 @@ pub(crate) async fn restore<W: Write>(
     args: &Restore,
     output: &mut Output<W>,
 ) -> Result<Option<OrderOutcome>> {
-    let source = match &args.from_file {
+    let mut source = match &args.from_file {
         Some(path) => read_source(path, args.from.as_deref(), &client.namespace)?,
         None => client.find(args.from.as_deref()).await?,
     };
-    let manifest = manifest(&source, args, &client.namespace)?;
+    let mut notes = Vec::new();
+    if let Err(error) = adopt_grown_size(client, &mut source).await {
+        notes.push(format!(
+            "storage.size is too small if the source's volumes have grown: {error}"
+        ));
+    }
+    let manifest = manifest(&source, args, &client.namespace, &mut notes)?;
     if !args.apply {
+        for note in notes {
+            // A closed standard error is ignored.
+            let _ = writeln!(std::io::stderr(), "warning: {note}");
+        }
         let text = match output.format() {
             Format::Json => format!("{manifest:#}\n"),
             Format::Text | Format::Yaml => serde_yaml::to_string(&manifest)?,
@@ -57,7 +71,7 @@ pub(crate) async fn restore<W: Write>(
         changed: true,
         patch: None,
         message: format!("restoring from the backups of {}", full_name(&source)),
-        notes: Vec::new(),
+        notes,
         outcome: None,
     };
     let is_text = output.format() == Format::Text;
@@ -106,11 +120,70 @@ fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<Stand
     Ok(source)
 }
 
-/// The source's spec, without the fields that have their default, and with `bootstrap`.
-fn manifest(source: &StandbyCluster, args: &Restore, namespace: &str) -> Result<Value> {
+/// Raises `storage.size` to what the source's volumes have grown to, so that the data fits.
+async fn adopt_grown_size(client: &ApiClient, source: &mut StandbyCluster) -> Result<()> {
+    let Some(max) = source.spec.storage.max_size.clone() else {
+        return Ok(());
+    };
+    let namespace = source.namespace().unwrap_or_default();
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.kube.clone(), &namespace);
+    let own = format!(
+        "{}={},!{}",
+        names::LABEL_CLUSTER,
+        source.name_any(),
+        names::LABEL_GROUP
+    );
+    let params = ListParams::default().labels(&own);
+    let call = ApiCall::new("list", "persistentvolumeclaims", Some(&namespace));
+    let pvcs = with_timeout(limits::API_CALL_MS, call, api.list(&params)).await?;
+    let size = &mut source.spec.storage.size;
+    let requests = pvcs
+        .into_iter()
+        .filter_map(|pvc| pvc.spec?.resources?.requests?.remove("storage"));
+    let largest = requests.chain([size.clone()]).max_by_key(quantity::whole);
+    if let Some(largest) = largest {
+        *size = std::cmp::min_by_key(largest, max, quantity::whole);
+    }
+    Ok(())
+}
+
+/// The source's spec, without the fields that have their default, and with `bootstrap`. Adds to `notes`
+/// where it differs in other ways.
+fn manifest(
+    source: &StandbyCluster,
+    args: &Restore,
+    namespace: &str,
+    notes: &mut Vec<String>,
+) -> Result<Value> {
     let mut spec = source.spec.clone();
-    if args.name != source.name_any() {
-        spec.failover.preference.nodes.clear();
+    let mut restore = restore_spec(source, args)?;
+    let is_neighbor = source.namespace().as_deref() == Some(namespace);
+    // A cluster with the source's name and namespace can only be its successor.
+    if args.name != source.name_any() || !is_neighbor {
+        let mut fields = json!(spec);
+        let removed = copy::remove_exclusive(&mut fields).join(", ");
+        spec = serde_json::from_value(fields)?;
+        if !removed.is_empty() {
+            notes.push(format!(
+                "left out, because a copy cannot share them with its source: {removed}"
+            ));
+        }
+        // A cloud trusts a ServiceAccount by its name, and the operator names it after the cluster.
+        let identity = backup_spec(source)?.store.workload_identity.as_ref();
+        if let Some(identity) = identity.filter(|identity| identity.service_account_name.is_none())
+        {
+            let mut accounts = format!("{}-backup", args.name);
+            if is_neighbor && args.from_file.is_none() {
+                let account = format!("{}-backup", source.name_any());
+                restore["store"]["workloadIdentity"] =
+                    json!({"serviceAccountName": account, "podLabels": identity.pod_labels});
+            } else {
+                accounts = format!("{accounts}, {}-restore", args.name);
+            }
+            notes.push(format!(
+                "in your cloud, let the copy's ServiceAccounts access the store: {accounts}"
+            ));
+        }
     }
     // `onCreate` would take precedence over `bootstrap`, and restore the latest state instead of the target.
     if let Some(backup) = &mut spec.backup {
@@ -122,7 +195,7 @@ fn manifest(source: &StandbyCluster, args: &Restore, namespace: &str) -> Result<
         let is_default = field != "storage" && defaults.get(field) == Some(value);
         !is_default && !OMITTED_FIELDS.contains(&field.as_str())
     });
-    let bootstrap = json!({"restore": restore_spec(source, args)?});
+    let bootstrap = json!({"restore": restore});
     spec.insert("bootstrap".into(), bootstrap);
     Ok(json!({
         "apiVersion": format!("{}/{}", names::GROUP, names::VERSION),

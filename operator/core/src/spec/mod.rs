@@ -10,7 +10,6 @@ pub mod last_healthy;
 mod pod_fields;
 pub mod pod_template;
 pub mod policy;
-pub(crate) mod quantity;
 pub mod relay;
 pub mod requests;
 mod requirements;
@@ -20,3 +19,5 @@ pub mod services;
 pub mod sites;
 pub mod validate;
 mod validated;
+
+pub(crate) use standby_api::quantity;

@@ -175,3 +175,124 @@ async fn restore_never_changes_an_existing_cluster() {
     assert_eq!(error.to_string(), "refused: shop/db exists already");
     assert!(server.patches().is_empty());
 }
+
+/// A cluster with everything that only one cluster can have.
+fn exclusive() -> Value {
+    let placement = json!({
+        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
+            {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "orders"}}}]}},
+        "topologySpreadConstraints": [{"topologyKey": "row", "maxSkew": 1,
+            "labelSelector": {"matchLabels": {"standby.dev/cluster": "db"}}}],
+    });
+    let port = json!({"type": "NodePort", "nodePort": 30_379});
+    let named = json!({"type": "LoadBalancer", "annotations": {
+        "external-dns.alpha.kubernetes.io/hostname": "db.example.org", "example.org/internal": "true"}});
+    let sidecar = json!([{"name": "agent", "ports": [{"containerPort": 9, "hostPort": 9}]}]);
+    let template = json!({"spec": {"containers": sidecar, "initContainers": sidecar}});
+    let mut cluster = backed_up();
+    let spec = json!({
+        "services": {"readWrite": port, "readOnly": port, "read": named, "highAvailability": port},
+        "feed": {"serviceType": "NodePort", "nodePort": 30_383},
+        "tls": {"serverSecret": {"name": "db-server"}, "clientCASecret": {"name": "tenants"}},
+        "podMetadata": {"labels": {"app": "orders", "team": "shop"}},
+        "placement": placement,
+        "podTemplate": template,
+        "replicaGroups": [
+            {"name": "far", "service": port, "placement": placement, "podTemplate": template},
+            {"name": "near", "service": named},
+        ],
+    });
+    merge(&mut cluster, &json!({"spec": spec}));
+    cluster
+}
+
+const EXCLUSIVE: [&str; 8] = [
+    "\"nodePort\"",
+    "hostPort",
+    "db.example.org",
+    "LoadBalancer",
+    "db-server",
+    "orders",
+    "labelSelector",
+    "db-2",
+];
+
+#[tokio::test]
+async fn a_copy_takes_nothing_that_its_source_holds() {
+    let server = Server::with(&[exclusive()]);
+    for line in ["restore new --from db", "restore db --from shop/db -n bank"] {
+        let spec = &manifest(&server, line).await["spec"];
+        for part in EXCLUSIVE {
+            assert!(!spec.to_string().contains(part), "{part} in {spec:#}");
+        }
+        assert_eq!(spec["services"]["readWrite"], json!({"type": "NodePort"}));
+        assert_eq!(spec["tls"]["clientCASecret"]["name"], "tenants");
+        assert_eq!(spec["podMetadata"]["labels"], json!({"team": "shop"}));
+        assert_eq!(
+            spec["placement"]["topologySpreadConstraints"][0]["maxSkew"],
+            1
+        );
+    }
+    let (printed, _) = run(&server, "restore new --from db --apply").await.unwrap();
+    for path in [
+        "spec.services.read,",
+        "spec.replicaGroups[0].service.nodePort",
+    ] {
+        assert!(printed.contains(path), "{printed}");
+    }
+}
+
+#[tokio::test]
+async fn a_successor_keeps_the_addresses_of_its_source() {
+    let server = Server::with(&[exclusive()]);
+    let spec = manifest(&server, "restore db --from db").await["spec"].to_string();
+    for part in EXCLUSIVE {
+        assert!(spec.contains(part), "{part} is not in {spec}");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_restores_with_an_account_that_the_cloud_trusts() {
+    let mut cluster = backed_up();
+    let identity =
+        json!({"serviceAccountAnnotations": {"role": "backups"}, "podLabels": {"use": "true"}});
+    let store = json!({"url": "s3://backups", "workloadIdentity": identity});
+    cluster["spec"]["backup"]["store"] = store;
+    let server = Server::with(&[cluster]);
+    let account = "/spec/bootstrap/restore/store/workloadIdentity";
+    let beside = manifest(&server, "restore new --from db").await;
+    let borrowed = json!({"serviceAccountName": "db-backup", "podLabels": {"use": "true"}});
+    assert_eq!(beside.pointer(account), Some(&borrowed));
+    assert_eq!(
+        beside["spec"]["backup"]["store"]["workloadIdentity"],
+        identity
+    );
+    // An account cannot be used from another namespace.
+    let elsewhere = manifest(&server, "restore new --from shop/db -n bank").await;
+    assert_eq!(elsewhere.pointer(account), Some(&identity));
+    let (printed, _) = run(&server, "restore new --from db --apply").await.unwrap();
+    assert!(
+        printed.contains("access the store: new-backup\n"),
+        "{printed}"
+    );
+}
+
+#[tokio::test]
+async fn a_restore_gets_volumes_as_large_as_those_of_its_source_have_grown() {
+    const PVCS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
+    let mut cluster = backed_up();
+    cluster["spec"]["storage"]["maxSize"] = json!("100Gi");
+    let server = Server::with(&[cluster]);
+    for (grown, expected) in [("9Gi", "10Gi"), ("23040Mi", "23040Mi"), ("1Ti", "100Gi")] {
+        let pvc = json!({"metadata": {"name": "db-2"}, "spec": {"resources": {"requests": {"storage": grown}}}});
+        server.with_state(|state| state.objects.insert(format!("{PVCS}/db-2"), pvc));
+        let spec = &manifest(&server, "restore new --from db").await["spec"];
+        assert_eq!(spec["storage"]["size"], expected);
+    }
+    server.with_state(|state| state.forbidden.push(PVCS));
+    let (printed, _) = run(&server, "restore new --from db --apply").await.unwrap();
+    assert!(
+        printed.contains("storage.size is too small if"),
+        "{printed}"
+    );
+}

@@ -31,7 +31,8 @@ pub fn whole(quantity: &Quantity) -> Option<u64> {
 }
 
 /// The quantity in thousandths, rounded up, so that 100m and 200m of a CPU differ.
-pub(crate) fn thousandths(quantity: &Quantity) -> Option<u128> {
+#[must_use]
+pub fn thousandths(quantity: &Quantity) -> Option<u128> {
     scaled(quantity, 1_000)
 }
 
