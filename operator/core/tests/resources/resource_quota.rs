@@ -4,14 +4,16 @@ use serde_json::{Value, json};
 use standby_operator_core::resources::pod::resource_quota::fits_in_place_of;
 
 fn fits(old: &Value, requested: &str, used: &str, limited: &str) -> bool {
+    fits_as(old, old, requested, used, limited)
+}
+
+fn fits_as(old: &Value, new: &Value, requested: &str, used: &str, limited: &str) -> bool {
     let refusal = format!(
         "pods \"db-1\" is forbidden: exceeded quota: small, requested: {requested}, used: {used}, \
          limited: {limited}"
     );
-    fits_in_place_of(
-        &refusal,
-        &serde_json::from_value(old.clone()).expect("a pod spec"),
-    )
+    let spec = |pod: &Value| serde_json::from_value(pod.clone()).expect("a pod spec");
+    fits_in_place_of(&refusal, &spec(old), &spec(new))
 }
 
 #[test]
@@ -46,4 +48,25 @@ fn a_successor_may_take_exactly_what_the_old_pod_frees() {
 #[test]
 fn unreadable_amounts_do_not_stop_an_update() {
     assert!(fits(&json!({"containers": []}), "cpu=1", "cpu=much", ""));
+}
+
+#[test]
+fn a_pod_frees_nothing_in_a_quota_whose_scope_may_exclude_it() {
+    let pod = |class: Option<&str>, cpu: Option<&str>| {
+        let resources = cpu.map(|cpu| json!({"requests": {"cpu": cpu}}));
+        json!({"priorityClassName": class, "containers": [{"name": "node", "resources": resources}]})
+    };
+    let cpu = Some("100m");
+    for (old, new, is_freed) in [
+        (pod(Some("high"), cpu), pod(Some("high"), Some("1")), true),
+        (pod(None, None), pod(None, None), true),
+        // Admission has yet to add the default class and a LimitRange's requests.
+        (pod(Some("default"), cpu), pod(None, None), true),
+        (pod(None, cpu), pod(Some("high"), cpu), false),
+        (pod(Some("low"), cpu), pod(Some("high"), cpu), false),
+        (pod(None, None), pod(None, cpu), false),
+    ] {
+        let fits = fits_as(&old, &new, "pods=1", "pods=1", "pods=1");
+        assert_eq!(fits, is_freed, "{old} to {new}");
+    }
 }

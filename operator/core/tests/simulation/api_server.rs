@@ -340,10 +340,12 @@ impl Sim {
 
     /// The dry run of the successor of the node's pod, which the quotas still count.
     fn check_replacement(&self, node: &str, revision: Revision) -> Result<(), String> {
+        let new = pod(self.spec().for_node(node).at(revision), node, None);
+        let new = new.spec.expect("a pod spec");
         match self.admit_pod(node, revision) {
             Err(why)
                 if resource_quota::is_exceeded(&why)
-                    && resource_quota::fits_in_place_of(&why, &self.pods[node].spec) =>
+                    && resource_quota::fits_in_place_of(&why, &self.pods[node].spec, &new) =>
             {
                 Ok(())
             }

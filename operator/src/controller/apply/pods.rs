@@ -29,6 +29,8 @@ const REFUSAL_CODES: [u16; 3] = [400, 403, 422];
 enum Mode {
     Create,
     DryRun,
+    /// A dry run while the pod that is to be replaced still exists.
+    Replacement,
 }
 
 /// Creates a node's pod of `revision`, or of the other one if the API server accepts only that.
@@ -70,22 +72,12 @@ pub(super) async fn check_replacement(
     revision: Revision,
 ) -> Result<(), StepError> {
     let cluster = cluster.for_node(node).at(revision);
-    let Err(error) = submit(context, cluster, node, Mode::DryRun).await else {
+    let Err(error) = submit(context, cluster, node, Mode::Replacement).await else {
         return Ok(());
     };
     let Some(why) = refusal_message(&error) else {
         return Err(error);
     };
-    // Quotas still count the old pod. They are checked last, so every other check has passed.
-    if resource_quota::is_exceeded(why) {
-        // The cache drops the resources of pods.
-        let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-        let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.get_opt(node)).await?;
-        let old = old.and_then(|pod| pod.spec);
-        if old.is_none_or(|old| resource_quota::fits_in_place_of(why, &old)) {
-            return Ok(());
-        }
-    }
     Err(StepError::PodRefused {
         node: node.to_owned(),
         why: why.to_owned(),
@@ -138,7 +130,9 @@ async fn submit(
             warn!(node, %refusal, "the pod is accepted only without the default requests");
             Ok(())
         }
-        Err(error) if mode == Mode::DryRun && exceeds_quota(&error) => Err(error),
+        Err(error) if mode != Mode::Create && exceeds_quota(&error) && !exceeds_quota(&refusal) => {
+            Err(error)
+        }
         // A quota refuses a pod without requests too, but only this error names the amounts.
         Err(_) => Err(refusal),
     }
@@ -199,11 +193,26 @@ async fn submit_one(
         field_manager: Some(MANAGER.into()),
     };
     let what = format!("create Pod {node} as a dry run");
-    match call_api(BACKGROUND, what, pods.create(&params, pod)).await {
+    let error = match call_api(BACKGROUND, what, pods.create(&params, pod)).await {
+        Err(error) if !error.is_conflict() => StepError::from(error),
         // The old pod still has the name. That is checked last, so the new pod has been accepted.
-        Err(error) if error.is_conflict() => Ok(()),
-        result => Ok(result.map(drop)?),
+        _ => return Ok(()),
+    };
+    // Quotas still count the old pod. They come after every other check but that of the name.
+    if mode == Mode::Replacement
+        && let Some(why) = refusal_message(&error).filter(|why| resource_quota::is_exceeded(why))
+    {
+        // The cache drops the resources of pods.
+        let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.get_opt(node)).await?;
+        let specs = old
+            .as_ref()
+            .and_then(|old| old.spec.as_ref())
+            .zip(pod.spec.as_ref());
+        if specs.is_none_or(|(old, new)| resource_quota::fits_in_place_of(why, old, new)) {
+            return Ok(());
+        }
     }
+    Err(error)
 }
 
 fn refusal_message(error: &StepError) -> Option<&str> {

@@ -16,10 +16,11 @@ pub fn is_exceeded(refusal: &str) -> bool {
     refusal.contains("exceeded quota")
 }
 
-/// Whether the quota in `refusal` admits the refused pod once the pod `old` is gone. Amounts that cannot be
+/// Whether the quota in `refusal` admits the refused pod `new` once the pod `old` is gone. Amounts that cannot be
 /// read are no obstacle, because a pod that is refused after all gets its earlier spec back.
 #[must_use]
-pub fn fits_in_place_of(refusal: &str, old: &PodSpec) -> bool {
+pub fn fits_in_place_of(refusal: &str, old: &PodSpec, new: &PodSpec) -> bool {
+    let is_counted = !may_change_scope(old, new);
     let used = amounts(refusal, "used: ");
     let limited = amounts(refusal, "limited: ");
     let mut requested = amounts(refusal, "requested: ").into_iter();
@@ -27,9 +28,26 @@ pub fn fits_in_place_of(refusal: &str, old: &PodSpec) -> bool {
         let (Some(used), Some(limit)) = (used.get(resource), limited.get(resource)) else {
             return true;
         };
-        let others = used.saturating_sub(usage(old, resource));
+        let freed = if is_counted { usage(old, resource) } else { 0 };
+        let others = used.saturating_sub(freed);
         others.saturating_add(requested) <= *limit
     })
+}
+
+/// Whether a quota with a scope, which a refusal does not name, may count `new` but not `old`.
+///
+/// Admission has given `old` the default priority class and a `LimitRange`'s resources, which `new` is
+/// yet to get. So only what `new` sets is a change.
+fn may_change_scope(old: &PodSpec, new: &PodSpec) -> bool {
+    let is_best_effort = |pod| {
+        let resources = ["cpu", "memory", "limits.cpu", "limits.memory"];
+        resources
+            .into_iter()
+            .all(|resource| usage(pod, resource) == 0)
+    };
+    let class = new.priority_class_name.as_ref();
+    class.is_some_and(|class| Some(class) != old.priority_class_name.as_ref())
+        || (is_best_effort(old) && !is_best_effort(new))
 }
 
 /// The list that follows `label`, in thousandths by resource.

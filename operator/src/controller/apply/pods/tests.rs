@@ -203,6 +203,42 @@ async fn a_working_pod_is_deleted_only_if_its_replacement_passes_a_dry_run() {
 }
 
 #[tokio::test]
+async fn a_replacement_passes_if_any_of_its_variants_fits_the_quota() {
+    // Without the default requests, the pod gets those of a LimitRange.
+    for (own, of_limit_range, error) in [
+        ("100m", "500m", None),
+        ("500m", "100m", None),
+        ("200m", "500m", Some("requested: requests.cpu=200m")),
+    ] {
+        let client = mock_client(move |method, _, sent| {
+            if *method == Method::GET {
+                let node = json!({"name": "node", "resources": {"requests": {"cpu": "100m"}}});
+                return Some((200, json!({"metadata": {}, "spec": {"containers": [node]}})));
+            }
+            let cpu = if has_requests(&sent) {
+                own
+            } else {
+                of_limit_range
+            };
+            let message = format!(
+                "exceeded quota: all, requested: requests.cpu={cpu}, used: requests.cpu=300m, \
+                 limited: requests.cpu=350m"
+            );
+            Some((403, failure(403, &message)))
+        });
+        let context = context_of(client, context().0.caches);
+        let mut cluster = cluster();
+        cluster.default_requests = [("cpu".to_owned(), Quantity(own.into()))].into();
+        let result = check_replacement(&context, &cluster, "db-1", Revision::Desired).await;
+        match (result, error) {
+            (Ok(()), None) => {}
+            (Err(found), Some(part)) if found.to_string().contains(part) => {}
+            (result, _) => panic!("{own}, {of_limit_range}: {result:?}"),
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_refused_pod_is_created_from_the_other_spec() {
     let image = |pod: &Value| pod["spec"]["containers"][0]["image"].clone();
     for (revision, desired, healthy) in [
