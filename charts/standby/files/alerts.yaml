@@ -158,12 +158,13 @@ groups:
       - alert: StandbyStorageNeedsAttention
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
-            condition="StorageWarning", reason=~"CannotGrow|VolumeReplacementBlocked|ScrubFailing"})
+            condition="StorageWarning",
+            reason=~"CannotGrow|VolumeReplacementBlocked|ScrubFailing|DisruptionTolerated"})
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: The volumes of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} need attention.
-          description: A volume cannot be expanded, moved to its storage class, or verified.
+          description: A volume cannot be expanded, moved to its storage class, verified, or protected from Karpenter.
       - alert: StandbyGroupOutOfSync
         expr: |
           max by (cluster_namespace, cluster_name, group) (standby_operator_group_in_sync) == 0

@@ -1,16 +1,19 @@
 //! Zones, readiness, cordons and taints of hosts.
 
 use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
+use kube::ResourceExt;
+use standby_operator_core::resources::pod::eviction::{KARPENTER_TAINTS, tolerates_karpenter};
+use standby_operator_core::resources::pod::tolerates;
 
 /// Taints that mark a host as cordoned or about to be removed.
 const REMOVAL_TAINTS: [&str; 4] = [
     "node.kubernetes.io/unschedulable",
     "ToBeDeletedByClusterAutoscaler",
-    KARPENTER_TAINTS[0],
-    KARPENTER_TAINTS[1],
+    KARPENTER_TAINTS[0].0,
+    KARPENTER_TAINTS[1].0,
 ];
-/// The taint of a host that Karpenter is removing, and its name before Karpenter 1.0.
-const KARPENTER_TAINTS: [&str; 2] = ["karpenter.sh/disrupted", "karpenter.sh/disruption"];
+/// The label of the hosts that Karpenter manages.
+const LABEL_NODE_POOL: &str = "karpenter.sh/nodepool";
 /// The host label that names its zone.
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -42,11 +45,19 @@ pub fn cordons(host: &Node, tolerations: &[Toleration]) -> bool {
     taints.chain(&unschedulable).any(untolerated)
 }
 
-/// Whether Karpenter is removing a host. Unlike a drained host, it does not come back.
+/// Whether Karpenter is removing a host. Unlike a drained host, it does not come back. The taint alone
+/// does not show that: Karpenter withdraws it if it gets no new host.
 #[must_use]
 pub fn is_expiring(host: &Node) -> bool {
     let mut taints = host.spec.iter().flat_map(|spec| &spec.taints).flatten();
-    taints.any(|taint| KARPENTER_TAINTS.contains(&taint.key.as_str()))
+    host.metadata.deletion_timestamp.is_some()
+        && taints.any(|taint| KARPENTER_TAINTS.iter().any(|(key, _)| *key == taint.key))
+}
+
+/// Whether Karpenter would terminate a host without waiting for a pod with these tolerations.
+#[must_use]
+pub fn skips_drain(host: &Node, tolerations: &[Toleration]) -> bool {
+    host.labels().contains_key(LABEL_NODE_POOL) && tolerates_karpenter(tolerations)
 }
 
 /// Whether the kubelet reports the host as ready.
@@ -57,18 +68,4 @@ pub fn host_ready(host: &Node) -> bool {
         .and_then(|status| status.conditions.as_ref())
         .and_then(|conditions| conditions.iter().find(|c| c.type_ == "Ready"))
         .is_none_or(|ready| ready.status == "True")
-}
-
-/// Whether a toleration matches a taint.
-#[must_use]
-pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let effect = toleration.effect.as_deref().unwrap_or("");
-    let key = toleration.key.as_deref().unwrap_or("");
-    let exists = toleration.operator.as_deref() == Some("Exists");
-    (effect.is_empty() || effect == taint.effect)
-        && ((key.is_empty() && exists)
-            || (key == taint.key
-                && (exists
-                    || toleration.value.as_deref().unwrap_or("")
-                        == taint.value.as_deref().unwrap_or(""))))
 }

@@ -127,6 +127,7 @@ pub struct GroupFacts {
 
 /// What pods and PVCs should match under the current spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct DesiredResources {
     /// Hash of the spec fields that affect pods (annotation `standby.dev/built-from`).
     pub built_from: String,
@@ -138,6 +139,10 @@ pub struct DesiredResources {
     pub failed_node: Option<String>,
     /// The current spec has passed its trial, but the previous one can still be restored.
     pub can_reopen_trial: bool,
+    /// Pods of the current spec tolerate Karpenter's taint.
+    pub tolerates_karpenter: bool,
+    /// Those of the last healthy spec do, and the current spec, which has not failed, corrects that.
+    pub drops_karpenter_toleration: bool,
     /// etcd's quota, unless it follows the size of the volume.
     pub quota_bytes: Option<u64>,
     /// The same for the earlier specs that are known, by their hash.
@@ -168,6 +173,12 @@ impl DesiredResources {
         self.rolled_back = history.rolled_back;
         self.failed_node.clone_from(&history.failed_node);
         self.can_reopen_trial = history.previous.is_some() && history.last_healthy.is_none();
+        let tolerates =
+            |spec: &ValidatedCluster| pod::eviction::tolerates_karpenter(&spec.tolerations);
+        self.tolerates_karpenter = tolerates(cluster);
+        self.drops_karpenter_toleration = history.last_healthy.as_deref().is_some_and(tolerates)
+            && !self.tolerates_karpenter
+            && !self.rolled_back;
         self.quota_bytes = cluster.interface_options.quota_bytes;
         let earlier = history.last_healthy.iter().chain(&history.previous);
         self.earlier_quotas = earlier

@@ -72,8 +72,8 @@ pub struct PodFacts {
     pub image: Option<String>,
     /// The host accepts no new pods: it is cordoned or about to be removed.
     pub cordoned: bool,
-    /// Since when this operator has seen that Karpenter is removing the host, with its local volumes.
-    pub host_expiring_since: Option<Micros>,
+    /// Karpenter manages the host, and would terminate it without waiting for this pod.
+    pub skipped_by_drain: bool,
     /// When this operator first saw the pod.
     pub since: Micros,
     /// The pod's `creationTimestamp`.
@@ -157,6 +157,8 @@ pub struct PvcFacts {
     pub bound_to_host: Option<String>,
     /// The state of that host, tracked even while no pod runs on it.
     pub volume_host: HostFacts,
+    /// Since when this operator has seen that Karpenter is removing that host, with the volume.
+    pub host_expiring_since: Option<Micros>,
     /// The pod is on a cordoned host, and another host appears able to run it with this volume.
     /// This only approximates the scheduler.
     pub schedulable_elsewhere: bool,

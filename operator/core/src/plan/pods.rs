@@ -178,7 +178,17 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let is_held =
             trial::hold(observation, name).is_some_and(|hold| hold.applies_to_broken_pods());
-        let is_trial = self.ctx.tracker.trials.includes(name) && !is_held;
+        // The last healthy spec could put a new volume on the host that the old one has just left.
+        let pvc = observation
+            .any_node(name)
+            .and_then(|facts| facts.pvc.as_ref());
+        let avoids_expiring_hosts = pvc.is_none_or(PvcFacts::is_pending)
+            && observation
+                .cluster
+                .desired_for(name)
+                .drops_karpenter_toleration;
+        let is_trial =
+            (self.ctx.tracker.trials.includes(name) || avoids_expiring_hosts) && !is_held;
         let revision = if is_trial || trial::fallback(observation, name).is_none() {
             Revision::Desired
         } else {

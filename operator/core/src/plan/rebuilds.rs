@@ -9,7 +9,7 @@ use crate::limits;
 use crate::model::{Action, NodeFacts, PodFacts, Precondition};
 use crate::rules::damage::{self, Delay};
 use crate::rules::rollout;
-use crate::rules::rollout::evacuation::Evacuation;
+use crate::rules::rollout::evacuation::{Evacuation, toleration_remedy};
 use crate::spec::policy::MayMove;
 use crate::tracker::Writer;
 
@@ -35,6 +35,25 @@ impl Planner<'_> {
         self.rebuild_damaged_nodes();
         self.evacuate_expiring_hosts();
         self.change_storage_class();
+        self.warn_of_skipped_drain();
+    }
+
+    /// Warns from the start, because such a host is gone seconds after it gets the taint.
+    fn warn_of_skipped_drain(&mut self) {
+        let observation = self.ctx.observation;
+        let is_skipped =
+            |facts: &NodeFacts| facts.active_pod().is_some_and(|pod| pod.skipped_by_drain);
+        let Some((name, _)) = observation.all_nodes().find(|(_, facts)| is_skipped(facts)) else {
+            return;
+        };
+        let message = format!(
+            "{name} tolerates the taint karpenter.sh/disrupted, so Karpenter terminates its host \
+             without waiting for it, and local volumes are lost: {}",
+            toleration_remedy(observation, name)
+        );
+        self.plan.emit(EventReason::ActionNeeded, &message);
+        let warnings = &mut self.plan.storage.warnings;
+        warnings.push((StorageReason::DisruptionTolerated, message));
     }
 
     fn rebuild_damaged_nodes(&mut self) {

@@ -110,8 +110,8 @@ fn volumes_that_can_move_are_kept() {
 fn a_resync_delays_the_call_for_help_only_for_an_hour() {
     let mut observation = observed(Some(healthy_view()));
     observation.pvc_of(2).bound_to_host = Some("host-2".into());
-    let pod = observation.pod_of(2);
-    (pod.cordoned, pod.host_expiring_since) = (true, Some(Micros(0)));
+    observation.pvc_of(2).host_expiring_since = Some(Micros(0));
+    observation.pod_of(2).cordoned = true;
     observation.report_of(1).peers[1].in_snapshot = true;
     for (minutes, needs_help) in [(11, false), (61, true)] {
         let plan = observation.first_plan(Micros::from_millis(minutes * 60_000));

@@ -97,6 +97,9 @@ impl Sim {
             topology_known: true,
             bound_to_host: home.cloned(),
             volume_host: self.host_facts(home),
+            host_expiring_since: home
+                .filter(|host| self.hosts[*host] == Host::Expiring)
+                .map(|_| self.pods.get(name).map_or(self.now(), |pod| pod.since)),
             schedulable_elsewhere: self.free_host().is_some(),
             lost: pvc.lost,
             requested_bytes: pvc.bytes,
@@ -123,9 +126,6 @@ impl Sim {
             cordoned: host.is_some_and(|host| !self.is_host_down(pod) && !self.accepts(host, pod)),
             host_ready_since: ready_since.unwrap_or(Micros(0)),
             sandbox_pending_since: ready_since.filter(|_| self.lacks_secret(pod)),
-            host_expiring_since: host
-                .filter(|host| self.hosts[*host] == Host::Expiring)
-                .map(|_| pod.since),
             container: self.container(name, pod),
             deleting_since: pod.deleting_since,
             ready: self.follows_or_leads(name),

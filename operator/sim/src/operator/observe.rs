@@ -108,7 +108,7 @@ impl<W: Workload> World<W> {
                 role_label: pod.role.clone(),
                 built_from: pod.built_from.clone(),
                 image: None,
-                host_expiring_since: None,
+                skipped_by_drain: false,
                 cordoned: pod.host.is_some_and(|host| {
                     let object = cache.hosts.1.get(host);
                     object.is_none_or(|object| object.cordoned || !object.exists)

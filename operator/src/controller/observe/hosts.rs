@@ -7,10 +7,11 @@ use k8s_openapi::api::core::v1::{Affinity, Node, Taint};
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
 use standby_operator_core::model::NodeFacts;
+use standby_operator_core::resources::pod::tolerates;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::volumes::{Volumes, fits};
-use crate::k8s::host::{cordoned, host_ready, tolerates};
+use crate::k8s::host::{cordoned, host_ready};
 
 /// If any pod is on a cordoned host, marks each PVC whose pod could move to another host with its
 /// volume. This is an estimate that ignores resource requests.

@@ -27,7 +27,7 @@ use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
 
 use crate::context::Context;
-use crate::k8s::host::{cordons, host_ready, is_expiring, zone};
+use crate::k8s::host::{cordons, host_ready, is_expiring, skips_drain, zone};
 use crate::key::Key;
 
 pub use backup::task_pods;
@@ -170,6 +170,9 @@ pub fn nodes(
             let object = volume_host
                 .and_then(|volume_host| context.caches.host_by_name_or_label(volume_host));
             facts.volume_host = host_facts(volume_host, object.as_deref(), seen, now);
+            let expires = object.as_deref().is_some_and(is_expiring);
+            facts.host_expiring_since =
+                seen.held_since(format!("expiring/{}", facts.uid), expires, now);
             let cluster_id = pvc.annotations().get(names::ANNOTATION_CLUSTER_ID);
             let node = nodes.entry(name).or_default();
             node.pvc_created_for_cluster = cluster_id.is_some_and(|id| id == uid);
@@ -187,7 +190,8 @@ pub fn nodes(
         let on = spec.and_then(|spec| spec.node_name.clone());
         let host = on.as_ref().and_then(|on| context.caches.host(on));
         let tolerations = spec.and_then(|spec| spec.tolerations.as_deref());
-        let is_cordoned = |host: &Node| cordons(host, tolerations.unwrap_or_default());
+        let tolerations = tolerations.unwrap_or_default();
+        let is_cordoned = |host: &Node| cordons(host, tolerations);
         let facts = nodes.entry(name).or_default();
         facts.host = host_facts(on.as_deref(), host.as_deref(), seen, now);
         let mut pod = pod_facts(&object, seen, now);
@@ -195,8 +199,9 @@ pub fn nodes(
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
         pod.unready_since = seen.held_since(format!("unready/{}", pod.uid), !pod.ready, now);
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
-        let expires = host.as_deref().is_some_and(is_expiring);
-        pod.host_expiring_since = seen.held_since(format!("expiring/{}", pod.uid), expires, now);
+        pod.skipped_by_drain = host
+            .as_deref()
+            .is_some_and(|host| skips_drain(host, tolerations));
         pod.zone = host.as_deref().and_then(zone);
         facts.never_promoted = meta::is_never_promoted(object.labels());
         // This replaces what holds the PVC, which cannot go away before its pod in any case.
@@ -266,6 +271,7 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         topology_known: volume.is_none_or(|volume| volumes.is_known(volume)),
         bound_to_host: volumes.only_host(volume, selected),
         volume_host: HostFacts::Unknown,
+        host_expiring_since: None,
         schedulable_elsewhere: false,
         lost: pvc
             .status
@@ -371,7 +377,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
         image: node_image(pod),
         cordoned: false,
-        host_expiring_since: None,
+        skipped_by_drain: false,
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
         waiting_reason: waiting_reason(pod),

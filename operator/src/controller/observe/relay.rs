@@ -7,11 +7,12 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint};
 use kube::ResourceExt;
 use standby_operator_core::model::{HostWithoutRelay, NodeFacts, RelayAbsence, RelayFacts};
+use standby_operator_core::resources::pod::tolerates;
 use standby_operator_core::spec::relay::CONTAINER;
 
 use super::hosts::is_selected;
 use crate::k8s::cache::Caches;
-use crate::k8s::host::{host_ready, tolerates};
+use crate::k8s::host::host_ready;
 use crate::key::Key;
 
 /// The taints that Kubernetes makes the pods of every `DaemonSet` tolerate.

@@ -1,6 +1,7 @@
 //! Tests of deriving facts from Kubernetes objects.
 
 use k8s_openapi::api::core::v1::{NodeSelector, Taint, Toleration};
+use standby_operator_core::resources::pod::tolerates;
 
 use std::sync::Arc;
 
@@ -8,7 +9,7 @@ use standby_api::v1alpha1::StandbyCluster;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
 use super::*;
-use crate::k8s::host::{cordoned, tolerates};
+use crate::k8s::host::cordoned;
 use serde_json::json;
 
 #[test]
@@ -143,16 +144,47 @@ fn host_about_to_be_drained_counts_as_cordoned() {
         json!({"taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]}),
     ] {
         assert!(cordoned(&host(&spec)), "{spec}");
-        assert_eq!(
-            is_expiring(&host(&spec)),
-            spec.to_string().contains("karpenter")
-        );
     }
     for spec in [
         json!({}),
         json!({"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}]}),
     ] {
         assert!(!cordoned(&host(&spec)), "{spec}");
+    }
+}
+
+#[test]
+fn a_host_expires_only_once_karpenter_deletes_it() {
+    let tainted = json!({"taints": [{"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}]});
+    let deleted = |spec| {
+        let metadata = json!({"name": "h", "deletionTimestamp": "2026-01-01T00:00:00Z"});
+        serde_json::from_value(json!({"metadata": metadata, "spec": spec})).unwrap()
+    };
+    assert!(!is_expiring(&host(&tainted)));
+    assert!(is_expiring(&deleted(&tainted)));
+    assert!(!is_expiring(&deleted(&json!({"unschedulable": true}))));
+}
+
+#[test]
+fn karpenter_skips_a_pod_that_tolerates_its_taint() {
+    let other = host(&json!({}));
+    let mut managed = other.clone();
+    let labels = managed.labels_mut();
+    labels.insert("karpenter.sh/nodepool".into(), "default".into());
+    for (toleration, is_skipped) in [
+        (json!({"operator": "Exists"}), true),
+        (json!({"operator": "Exists", "effect": "NoSchedule"}), true),
+        (json!({"key": "karpenter.sh/disrupted"}), true),
+        (
+            json!({"key": "karpenter.sh/disruption", "value": "disrupting"}),
+            true,
+        ),
+        (json!({"operator": "Exists", "effect": "NoExecute"}), false),
+        (json!({"key": "dedicated", "operator": "Exists"}), false),
+    ] {
+        let all: [Toleration; 1] = [serde_json::from_value(toleration).unwrap()];
+        assert_eq!(skips_drain(&managed, &all), is_skipped, "{all:?}");
+        assert!(!skips_drain(&other, &all));
     }
 }
 

@@ -45,7 +45,7 @@ pub enum Change {
 fn scheduling_hash(host: &Node) -> u64 {
     let terminating = host.metadata.deletion_timestamp.is_some();
     let mut hasher = DefaultHasher::new();
-    (host_ready(host) && !terminating, cordoned(host)).hash(&mut hasher);
+    (host_ready(host), terminating, cordoned(host)).hash(&mut hasher);
     host.labels().hash(&mut hasher);
     let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
     for taint in taints.into_iter().flatten() {

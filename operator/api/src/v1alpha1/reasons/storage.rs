@@ -18,5 +18,7 @@ string_enum! {
         VolumeReplacementBlocked = "VolumeReplacementBlocked",
         /// `StorageWarning`: a node cannot read its files to verify them.
         ScrubFailing = "ScrubFailing",
+        /// `StorageWarning`: a pod tolerates Karpenter's taint, so nothing delays its host's removal.
+        DisruptionTolerated = "DisruptionTolerated",
     }
 }

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 use standby_api::Durability;
 
+use super::tolerates;
 use crate::resources::meta::serial_of;
 use crate::spec::groups::member_of;
 use crate::spec::validate::ValidatedCluster;
@@ -15,6 +16,26 @@ use crate::spec::validate::ValidatedCluster;
 pub const ANNOTATION_SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// The annotation that keeps Karpenter from removing a host.
 pub const ANNOTATION_DO_NOT_DISRUPT: &str = "karpenter.sh/do-not-disrupt";
+/// The key and value of the taint with which Karpenter drains a host, and those before Karpenter 1.0.
+pub const KARPENTER_TAINTS: [(&str, &str); 2] = [
+    ("karpenter.sh/disrupted", ""),
+    ("karpenter.sh/disruption", "disrupting"),
+];
+
+/// Whether a pod tolerates Karpenter's taint. Karpenter then ignores its annotation and its
+/// disruption budget, and the scheduler may put it on a host that is being removed.
+#[must_use]
+pub fn tolerates_karpenter(tolerations: &[Toleration]) -> bool {
+    KARPENTER_TAINTS.into_iter().any(|(key, value)| {
+        let taint = Taint {
+            key: key.to_owned(),
+            value: Some(value.to_owned()),
+            effect: "NoSchedule".to_owned(),
+            ..Taint::default()
+        };
+        tolerations.iter().any(|one| tolerates(one, &taint))
+    })
+}
 
 /// What to do with a pod's annotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

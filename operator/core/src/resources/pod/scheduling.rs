@@ -1,7 +1,7 @@
 //! Where a node's pod may run: tolerations, spread and affinity.
 
 use k8s_openapi::api::core::v1::{
-    Affinity, NodeSelector, NodeSelectorTerm, Pod, PodAffinityTerm, Toleration,
+    Affinity, NodeSelector, NodeSelectorTerm, Pod, PodAffinityTerm, Taint, Toleration,
     TopologySpreadConstraint,
 };
 use standby_api::{SpreadPolicy, names};
@@ -53,6 +53,20 @@ fn intersection(one: &NodeSelector, other: &NodeSelector) -> NodeSelector {
     NodeSelector {
         node_selector_terms,
     }
+}
+
+/// Whether a toleration matches a taint.
+#[must_use]
+pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
+    let effect = toleration.effect.as_deref().unwrap_or("");
+    let key = toleration.key.as_deref().unwrap_or("");
+    let exists = toleration.operator.as_deref() == Some("Exists");
+    (effect.is_empty() || effect == taint.effect)
+        && ((key.is_empty() && exists)
+            || (key == taint.key
+                && (exists
+                    || toleration.value.as_deref().unwrap_or("")
+                        == taint.value.as_deref().unwrap_or(""))))
 }
 
 pub(super) fn tolerations(cluster: &ValidatedCluster) -> Vec<Toleration> {

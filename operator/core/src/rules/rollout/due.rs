@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::availability::is_not_running;
+use super::evacuation::Evacuation;
 use super::space;
 use super::trial::{self, Hold};
 use crate::limits;
@@ -113,9 +114,12 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     let outdated = is_outdated(observation, name);
     let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
     let hold = trial::hold(observation, name).filter(|_| outdated);
+    // The pod may tolerate the taint of its expiring host, but its replacement would stay pending.
+    let is_evacuated = pod.host.is_some()
+        && Evacuation::of(observation, name).is_some_and(|next| !next.could_return);
     let cause = if requested {
         Cause::Requested
-    } else if pod.cordoned {
+    } else if pod.cordoned || is_evacuated {
         Cause::Cordoned
     } else if outdated && !(resize_pending && hold.is_some()) {
         // A held pod that needs a remount is replaced for that instead, which no trial delays.

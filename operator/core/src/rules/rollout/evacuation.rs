@@ -4,11 +4,14 @@
 //! grace period ends, it deletes the pod regardless of the disruption budget, and hosts that started
 //! together expire together. So the operator rebuilds these nodes elsewhere first, one at a time. The
 //! deadline does not wait for a maintenance window, so neither does this.
+//!
+//! The volume's host decides, because its pod may be pending or missing.
 
 use standby_core::Micros;
 
+use super::due::is_outdated;
 use super::volumes::{check_volume_is_spare, in_replacement_order};
-use crate::model::{Observation, PodFacts, PvcFacts};
+use crate::model::{Observation, PvcFacts};
 use crate::rules::damage::Delay;
 
 /// A node whose volume will be lost with its host.
@@ -17,8 +20,9 @@ pub(crate) struct Evacuation<'a> {
     /// Since when the host has been expiring.
     pub since: Micros,
     host: &'a str,
-    pod: &'a PodFacts,
     pvc: &'a PvcFacts,
+    /// The node's next pod would tolerate the host's taint, so its new volume could end up there.
+    pub could_return: bool,
 }
 
 impl<'a> Evacuation<'a> {
@@ -29,19 +33,24 @@ impl<'a> Evacuation<'a> {
         // A pod that tolerates the taint cannot leave, and must not hold up the others.
         due.into_iter()
             .filter_map(|node| Self::of(observation, node))
-            .min_by_key(|next| !next.pod.cordoned)
+            .min_by_key(|next| next.could_return)
     }
 
-    fn of(observation: &'a Observation, node: &'a str) -> Option<Self> {
+    pub(super) fn of(observation: &'a Observation, node: &'a str) -> Option<Self> {
         let facts = observation.any_node(node)?;
-        let pod = facts.pod.as_ref()?;
         let pvc = facts.pvc.as_ref()?;
+        let desired = observation.cluster.desired_for(node);
         Some(Self {
             node,
-            since: pod.host_expiring_since?,
+            since: pvc.host_expiring_since?,
             host: pvc.bound_to_host.as_deref()?,
-            pod,
             pvc,
+            could_return: match facts.pod.as_ref().filter(|pod| pod.host.is_some()) {
+                Some(pod) if pod.cordoned => false,
+                // The next pod is like this one, whose toleration may be an admission webhook's.
+                Some(_) if desired.rolled_back || !is_outdated(observation, node) => true,
+                _ => desired.tolerates_karpenter,
+            },
         })
     }
 
@@ -58,11 +67,23 @@ impl<'a> Evacuation<'a> {
         if observation.cluster.requests.paused {
             return Err(Delay::Blocked("the cluster is paused: resume it".into()));
         }
-        if !self.pod.cordoned {
-            let why =
-                "its pod tolerates the host's taint, and could return there: remove the toleration";
-            return Err(Delay::Blocked(why.into()));
+        if self.could_return {
+            return Err(Delay::Blocked(format!(
+                "its pod tolerates the host's taint, and could return there: {}",
+                toleration_remedy(observation, self.node)
+            )));
         }
         check_volume_is_spare(observation, self.node)
+    }
+}
+
+/// What the administrator can do about a pod of `node` that tolerates Karpenter's taint.
+pub(crate) fn toleration_remedy(observation: &Observation, node: &str) -> &'static str {
+    if observation.cluster.desired_for(node).tolerates_karpenter {
+        "remove that toleration from placement.tolerations, or give it the key of another taint"
+    } else if is_outdated(observation, node) {
+        "the spec has no such toleration, and the rolling update must reach this pod"
+    } else {
+        "the spec has no such toleration, so exempt the pod from the admission policy that adds it"
     }
 }
