@@ -97,6 +97,7 @@ scenarios! {
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_on_create: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
+    backup::restore_as_offered: Full.etcd_only().timeout(support::backups::TIMEOUT),
     backup::backup_etcd_snapshot: AllFailures.etcd_only(),
     migration::etcd_bootstrap: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     migration::etcd_cutover: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
@@ -225,6 +226,7 @@ scenarios! {
     lifecycle::pause: AllFailures,
     failover::manual_mode: AllFailures,
     failover::hosts_lost_permanently: AllFailures.both_interfaces(),
+    failover::loss_behind_partition: Full.etcd_only(),
     failover::promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.
     failover::api_store_restored: AllFailures.after_previous_cleanup(),

@@ -18,6 +18,7 @@ pub mod kubelets_stopped;
 pub mod leader_and_primary_gone;
 pub mod leader_partitioned;
 pub mod lease_deleted;
+pub mod loss_behind_partition;
 pub mod lossy_primary;
 pub mod lossy_standby;
 pub mod manual_mode;
