@@ -70,7 +70,7 @@ pub fn run(limit_allocator: LimitAllocator) -> ExitCode {
         Command::Serve(config) => serve::run(&config, limit_allocator),
         Command::Transfer(command) => command.run(),
         Command::Backup(command) => command.run(),
-        Command::Repair(options) => options.run(),
+        Command::Repair(options) => options.run(limit_allocator),
         Command::Relay(flags) => flags.run(),
         Command::Selftest(command) => command.run(),
     }

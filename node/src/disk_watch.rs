@@ -143,6 +143,7 @@ pub fn poll(data_dir: &Path, shared: &Shared) -> io::Result<DiskSpace> {
             tracing::warn!(
                 free_bytes,
                 free_inodes,
+                remedy = Volume::describe_kept(data_dir),
                 "the disk is nearly full; refusing writes"
             );
         } else {

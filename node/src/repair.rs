@@ -8,20 +8,22 @@
 mod plan;
 mod state;
 
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, ValueEnum as _};
 use standby_core::{Index, NodeId, VolumeId};
+use standby_interface::cgroup_memory_limit;
+use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::log::Log;
 use standby_store::volume::{Committed, MetadataFile, Restore, Volume, VolumeError};
 
 use self::plan::{Findings, Plan};
-use self::state::{State, StoppedVolume, has_files, tolerate_zeo_damage};
+use self::state::{Settings, State, StoppedVolume, has_files, tolerate_zeo_damage};
 use crate::advice::{self, LIVE_COPY_ADVICE, SALVAGE_ADVICE, STATE_LOST, STATE_LOST_ADVICE};
-use crate::config::InterfaceName;
+use crate::config::{InterfaceName, STANDALONE_CLUSTER, size_from};
 use crate::replication::Capabilities;
 use crate::state::is_corruption;
 use crate::state::recovery::{continues, has_lost_view, refusal};
@@ -52,8 +54,14 @@ pub(crate) struct RepairOptions {
     volume: Option<String>,
 
     /// The node's --zeo-blob-dir, if it is run with one.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, env = "STANDBY_ZEO_BLOB_DIR", value_name = "DIR")]
     zeo_blob_dir: Option<PathBuf>,
+
+    /// The memory that the salvage must stay within, such as the node's own limit. Default: the
+    /// cgroup's limit.
+    #[arg(long, env = "STANDBY_MEMORY_LIMIT", value_name = "SIZE",
+          value_parser = |text: &str| size_from(text, MEMORY_MIN_BYTES))]
+    memory_limit: Option<u64>,
 
     /// Also salvage a volume that may have lost acknowledged writes. It gets a new ID, so a cluster
     /// continues from it only after a forced promotion.
@@ -66,39 +74,43 @@ pub(crate) struct RepairOptions {
 }
 
 impl RepairOptions {
-    /// Runs the salvage and reports its outcome.
-    pub fn run(&self) -> ExitCode {
+    /// Runs the salvage and reports its outcome. `limit_allocator` gets the memory limit, if there is one.
+    pub fn run(&self, limit_allocator: impl FnOnce(u64) -> io::Result<()>) -> ExitCode {
         // The exit code still reports the outcome if the output is closed.
-        match self.salvage() {
+        match self.salvage(limit_allocator) {
             Ok(report) => {
-                let _ = writeln!(std::io::stdout(), "{}", report.join("\n"));
+                let _ = writeln!(io::stdout(), "{}", report.join("\n"));
                 ExitCode::SUCCESS
             }
             Err(error) => {
-                let _ = writeln!(std::io::stderr(), "error: {error:#}");
+                let _ = writeln!(io::stderr(), "error: {error:#}");
                 ExitCode::FAILURE
             }
         }
     }
 
     /// Returns the lines of the report.
-    fn salvage(&self) -> anyhow::Result<Vec<String>> {
+    fn salvage(
+        &self,
+        limit_allocator: impl FnOnce(u64) -> io::Result<()>,
+    ) -> anyhow::Result<Vec<String>> {
+        let memory_limit = self.memory_limit.or_else(cgroup_memory_limit);
+        memory_limit.map_or(Ok(()), limit_allocator)?;
+        let settings = Settings::new(self.zeo_blob_dir.clone(), memory_limit);
         let (mut volume, has_identity) =
             Volume::open_for_repair(&self.data_dir).context("--data-dir")?;
-        let (found, state) = self.examine(&volume, has_identity)?;
+        let (found, state) = self.examine(&volume, has_identity, &settings)?;
         let plan = plan::plan(&found, self.claimed().as_ref())?;
         self.check_losses_accepted(&plan, &state)?;
         let has_lost = !plan.losses.is_empty();
         let applied = state.applied;
-        let mut report = apply(&mut volume, &found, plan, state)?;
-        let blob_dir = self.zeo_blob_dir.as_deref();
-        let is_rebuilt = state::request_rebuild(&volume, found.interface, blob_dir, applied)?;
-        if is_rebuilt {
+        let mut report = apply(&mut volume, &settings, &found, plan, state)?;
+        if state::request_rebuild(&volume, found.interface, &settings, applied)? {
             report.push("the next start recreates the damaged state from the log".to_owned());
         }
         let remaining = match found.interface {
             InterfaceName::Etcd => Vec::new(),
-            InterfaceName::Zeo => tolerate_zeo_damage(&volume, blob_dir, has_lost && !is_rebuilt)?,
+            InterfaceName::Zeo => tolerate_zeo_damage(&volume, &settings)?,
         };
         if has_lost {
             report.push(SALVAGED_WITH_LOSS.to_owned());
@@ -150,7 +162,12 @@ impl RepairOptions {
     }
 
     /// Finds out what is damaged, and which state and log entries the volume can continue from.
-    fn examine(&self, volume: &Volume, has_identity: bool) -> anyhow::Result<(Findings, State)> {
+    fn examine(
+        &self,
+        volume: &Volume,
+        has_identity: bool,
+        settings: &Settings,
+    ) -> anyhow::Result<(Findings, State)> {
         let mut damaged = Vec::new();
         let view = note_damage(volume.load_view(), MetadataFile::View, &mut damaged)?;
         let view = view.map(|stored| stored.view);
@@ -180,6 +197,14 @@ impl RepairOptions {
         };
         let files = interfaces_with_files(volume);
         let interface = plan::interface(&files, recorded, self.interface)?;
+        // Only a standalone node can have its blobs outside the volume.
+        let cluster = view
+            .as_ref()
+            .map(|view| &view.cluster_id)
+            .or(identity.cluster_id.as_ref());
+        if cluster.is_none_or(|cluster| cluster.0 == STANDALONE_CLUSTER) {
+            settings.require_blob_dir(&volume.engine_dir())?;
+        }
 
         // Without an identity, only a restore explains a state that has no log.
         let has_served =
@@ -189,7 +214,7 @@ impl RepairOptions {
             volume,
             interface,
             log: &log,
-            blob_dir: self.zeo_blob_dir.as_deref(),
+            settings,
         };
         let state = stopped.state()?;
         // A start takes a state beyond its log for an installed snapshot, but only with its view.
@@ -253,14 +278,16 @@ fn note_damage<T: Default>(
 /// Makes the changes, and returns a line for each loss and each change.
 fn apply(
     volume: &mut Volume,
+    settings: &Settings,
     found: &Findings,
     plan: Plan,
     mut state: State,
 ) -> anyhow::Result<Vec<String>> {
+    let has_lost = !plan.losses.is_empty();
     let mut report = plan.losses;
     // The new state and the new log are written first, next to the old ones. Only they need much disk
     // space, so a full disk stops the salvage before anything has been replaced.
-    let has_new_engine = state.prepare(volume, &mut report)?;
+    let has_new_engine = state.prepare(volume, settings, &mut report)?;
     if let Some(mut salvaged) = found.salvaged {
         salvaged.last = found.last;
         let applied = state.jumps_to.unwrap_or(state.applied);
@@ -294,6 +321,13 @@ fn apply(
         let kept = state::install_engine(volume, found.interface)?;
         let kept = kept.display();
         report.push(format!("wrote a new engine; the old one is {kept}"));
+    }
+    // This precedes the log's replacement, after which a repeated salvage would see no loss.
+    if has_lost && let Some(kept) = state.keep_dropped(volume, found.interface, settings)? {
+        let kept = kept.display();
+        report.push(format!(
+            "set the records that the node will not use aside in {kept}"
+        ));
     }
     if found.salvaged.is_some() {
         let last = found.last.index;

@@ -6,14 +6,14 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use standby_core::{Entry, Index, Position};
 use standby_etcd::state::{HOT_KEYS_FROM, Salvage as EtcdSalvage};
-use standby_interface::{Interface, Jump, Rebase, StateMachine as _, cgroup_memory_limit};
+use standby_interface::{Interface, Jump, Rebase, StateMachine as _};
 use standby_store::engine::{AfterBreak, FjallEngine, Remains};
 use standby_store::log::{Log, Recovered};
-use standby_store::volume::Volume;
-use standby_zeo_store::Salvage as ZeoSalvage;
+use standby_store::volume::{FileRange, Volume};
+use standby_zeo_store::{Directory, Salvage as ZeoSalvage};
 
 use crate::advice::{STATE_LOST, STATE_LOST_ADVICE};
 use crate::config::InterfaceName;
@@ -33,23 +33,57 @@ pub(super) fn has_files(dir: &Path, interface: InterfaceName) -> bool {
         || (interface == InterfaceName::Zeo && ZeoSalvage::has_record_files(dir))
 }
 
+/// The node's settings with which its state is opened.
+pub(super) struct Settings {
+    etcd: EtcdOptions,
+    zeo: ZeoOptions,
+}
+
+impl Settings {
+    pub fn new(blob_dir: Option<PathBuf>, memory_limit: Option<u64>) -> Self {
+        let etcd = EtcdOptions {
+            memory_limit,
+            ..EtcdOptions::default()
+        };
+        let zeo = ZeoOptions {
+            blob_dir,
+            memory_limit,
+            ..ZeoOptions::default()
+        };
+        Self { etcd, zeo }
+    }
+
+    fn blob_dir(&self) -> Option<&Path> {
+        self.zeo.blob_dir.as_deref()
+    }
+
+    /// Fails if the ZEO state in `dir` has its blobs elsewhere, because a salvage would take them for lost.
+    /// A node creates its blob directory before its first record.
+    pub fn require_blob_dir(&self, dir: &Path) -> anyhow::Result<()> {
+        let blobs = Directory::blobs_path(dir, self.blob_dir());
+        ensure!(
+            blobs.is_dir() || !ZeoSalvage::has_record_files(dir),
+            "the blob directory {} does not exist. Nothing was changed. Pass the --zeo-blob-dir with \
+             which the node runs, if any. Only if the blobs are lost, create that directory empty",
+            blobs.display()
+        );
+        Ok(())
+    }
+}
+
 /// Makes a ZEO state start with its damaged record files, stages and blobs, and lists them. The list is
 /// empty if the log still has every entry, because the node can then recreate the state.
 pub(super) fn tolerate_zeo_damage(
     volume: &Volume,
-    blob_dir: Option<&Path>,
-    has_lost: bool,
+    settings: &Settings,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let dir = volume.engine_dir();
-    // After a loss, the log may not have the records that the index does not list.
-    let keeps_records = has_lost && ZeoSalvage::has_record_files(&dir);
-    if !keeps_records && Log::inspect(&volume.log_dir())?.base == Position::START {
+    if Log::inspect(&volume.log_dir())?.base == Position::START {
         return Ok(Vec::new());
     }
-    let keep_in = keeps_records.then(|| volume.kept_as("records"));
-    let stages = ZeoSalvage::patch_files(&dir, blob_dir, keep_in.as_deref())?;
+    let stages = ZeoSalvage::patch_files(&dir, settings.blob_dir())?;
     forget_damage(&dir)?;
-    Ok([scrub_zeo(volume, blob_dir)?, stages].concat())
+    Ok([scrub_zeo(volume, settings)?, stages].concat())
 }
 
 /// Lets the next start recreate a damaged state at `applied` from a log that has every entry, and returns
@@ -57,7 +91,7 @@ pub(super) fn tolerate_zeo_damage(
 pub(super) fn request_rebuild(
     volume: &Volume,
     interface: InterfaceName,
-    blob_dir: Option<&Path>,
+    settings: &Settings,
     applied: Position,
 ) -> anyhow::Result<bool> {
     let dir = volume.engine_dir();
@@ -68,7 +102,7 @@ pub(super) fn request_rebuild(
     }
     let is_damaged = match interface {
         InterfaceName::Etcd => Remains::read(&dir, HOT_KEYS_FROM, AfterBreak::Keep)?.is_damaged,
-        InterfaceName::Zeo => match scrub_zeo(volume, blob_dir) {
+        InterfaceName::Zeo => match scrub_zeo(volume, settings) {
             Err(error) if is_corruption(&error) => true,
             damaged => !damaged?.is_empty(),
         },
@@ -79,10 +113,9 @@ pub(super) fn request_rebuild(
     Ok(is_damaged)
 }
 
-fn scrub_zeo(volume: &Volume, blob_dir: Option<&Path>) -> anyhow::Result<Vec<PathBuf>> {
+fn scrub_zeo(volume: &Volume, settings: &Settings) -> anyhow::Result<Vec<PathBuf>> {
     let dir = volume.engine_dir();
-    let (interface, _state) =
-        open_offline_in::<Zeo>(volume, &dir, &zeo_options(blob_dir), Leftovers::Keep)?;
+    let (interface, _state) = open_offline_in::<Zeo>(volume, &dir, &settings.zeo, Leftovers::Keep)?;
     let mut damaged = Vec::new();
     for files in interface.files() {
         files
@@ -112,6 +145,8 @@ pub(super) struct State {
     pub losses: Vec<String>,
     /// Whether etcd's users may be lost, so that the node could start without authentication.
     pub may_disable_auth: bool,
+    /// The parts of its files that a salvaged state leaves out.
+    skipped: Vec<FileRange>,
     /// The work that a damaged state needs, until [`State::prepare`] has done it.
     salvage: Option<Salvage>,
 }
@@ -128,7 +163,7 @@ pub(super) struct StoppedVolume<'a> {
     pub volume: &'a Volume,
     pub interface: InterfaceName,
     pub log: &'a Recovered,
-    pub blob_dir: Option<&'a Path>,
+    pub settings: &'a Settings,
 }
 
 impl StoppedVolume<'_> {
@@ -193,8 +228,8 @@ impl StoppedVolume<'_> {
             return Ok(if is_in_log { State::default() } else { state });
         }
         let applied = match self.interface {
-            InterfaceName::Etcd => self.checkpoint::<Etcd>(dir, &etcd_options()),
-            InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &zeo_options(self.blob_dir)),
+            InterfaceName::Etcd => self.checkpoint::<Etcd>(dir, &self.settings.etcd),
+            InterfaceName::Zeo => self.checkpoint::<Zeo>(dir, &self.settings.zeo),
         };
         match applied {
             Err(error) if is_corruption(&error) && can_recreate => Ok(State::default()),
@@ -240,7 +275,8 @@ impl StoppedVolume<'_> {
     fn salvage_etcd(&self, dir: &Path, stored: Option<Index>) -> anyhow::Result<Option<Damaged>> {
         let replays = |applied| self.replays(applied);
         let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
-        let plan = |remains| EtcdSalvage::plan(remains, &replays, self.log.base, &log);
+        let limit = self.settings.etcd.memory_limit;
+        let plan = |remains| EtcdSalvage::plan(remains, &replays, self.log.base, &log, limit);
         if stored.unwrap_or_default() < self.log.base.index {
             // The log was released up to a later checkpoint, whose records the segments may have.
             let salvage = plan(Remains::read_outdated(dir, HOT_KEYS_FROM)?)?;
@@ -293,7 +329,7 @@ impl StoppedVolume<'_> {
     /// Plans the salvage of the ZEO state in `dir`. Returns `None` if its index and stages are intact.
     fn salvage_zeo(&self, dir: &Path) -> anyhow::Result<Option<Damaged>> {
         let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
-        let salvage = match ZeoSalvage::plan(dir, self.blob_dir, self.log.base, &log) {
+        let salvage = match ZeoSalvage::plan(dir, self.settings.blob_dir(), self.log.base, &log) {
             Ok(Some(salvage)) => salvage,
             Ok(None) => return Ok(None),
             Err(error) if error.is_corruption() => {
@@ -308,25 +344,11 @@ impl StoppedVolume<'_> {
             through: salvage.applies_through(),
             jumps_to: salvage.applied.is_none().then(|| self.beyond(applied)),
             losses: salvage.losses.clone(),
+            skipped: salvage.skipped(),
             salvage: Some(Salvage::Zeo(salvage.into())),
             ..State::default()
         };
         Ok(Some(Damaged { state, reached }))
-    }
-}
-
-fn etcd_options() -> EtcdOptions {
-    EtcdOptions {
-        memory_limit: cgroup_memory_limit(),
-        ..EtcdOptions::default()
-    }
-}
-
-fn zeo_options(blob_dir: Option<&Path>) -> ZeoOptions {
-    ZeoOptions {
-        blob_dir: blob_dir.map(Path::to_owned),
-        memory_limit: cgroup_memory_limit(),
-        ..ZeoOptions::default()
     }
 }
 
@@ -338,10 +360,15 @@ impl State {
 
     /// Makes the changes that lose nothing: it rewrites ZEO's stage files, and writes a new engine next
     /// to a damaged one. Returns whether there is such an engine for [`install_engine`].
-    pub fn prepare(&mut self, volume: &Volume, report: &mut Vec<String>) -> anyhow::Result<bool> {
+    pub fn prepare(
+        &mut self,
+        volume: &Volume,
+        settings: &Settings,
+        report: &mut Vec<String>,
+    ) -> anyhow::Result<bool> {
         match self.salvage.take() {
             None => return Ok(false),
-            Some(Salvage::Etcd(salvage)) => self.build_etcd(volume, *salvage)?,
+            Some(Salvage::Etcd(salvage)) => self.build_etcd(volume, settings, *salvage)?,
             Some(Salvage::Zeo(salvage)) => {
                 let base = Log::inspect(&volume.log_dir())?.base;
                 let log = |after, visit: &mut dyn FnMut(Entry)| read_log(volume, after, visit);
@@ -359,13 +386,51 @@ impl State {
         Ok(true)
     }
 
-    fn build_etcd(&self, volume: &Volume, salvage: EtcdSalvage) -> anyhow::Result<()> {
+    /// Sets aside what the next start would discard, because a log that has lost entries may not have it.
+    /// Returns where that is kept, if there is any. Any new engine must be installed.
+    pub fn keep_dropped(
+        &self,
+        volume: &Volume,
+        interface: InterfaceName,
+        settings: &Settings,
+    ) -> anyhow::Result<Option<PathBuf>> {
+        volume.keep_quarantined()?;
+        let dir = volume.engine_dir();
+        if !has_files(&dir, interface) {
+            return Ok(None);
+        }
+        if self.jumps_to.unwrap_or(self.applied) == Position::START {
+            // The log is replayed onto an empty state, and this one may not even open.
+            return Ok(Some(volume.keep_state()?));
+        }
+        let leftovers = match interface {
+            InterfaceName::Etcd => {
+                Remains::read(&dir, HOT_KEYS_FROM, AfterBreak::Keep)?.into_leftovers()
+            }
+            InterfaceName::Zeo => ZeoSalvage::leftovers(&dir, settings.blob_dir())?,
+        };
+        let mut parts = self.skipped.clone();
+        parts.extend(
+            leftovers
+                .into_iter()
+                .map(|(file, from)| (file, from..u64::MAX)),
+        );
+        let kept = (!parts.is_empty()).then(|| volume.keep_records(&parts));
+        Ok(kept.transpose()?)
+    }
+
+    fn build_etcd(
+        &self,
+        volume: &Volume,
+        settings: &Settings,
+        salvage: EtcdSalvage,
+    ) -> anyhow::Result<()> {
         let dir = volume.begin_state_replacement()?;
         let written = salvage.write(&dir, self.applied);
         written.context("cannot write the new state")?;
         drop(salvage);
         let (_interface, mut state) =
-            open_offline_in::<Etcd>(volume, &dir, &etcd_options(), Leftovers::Discard)?;
+            open_offline_in::<Etcd>(volume, &dir, &settings.etcd, Leftovers::Discard)?;
         if let Some(position) = self.jumps_to {
             let mut replayed = Ok(0);
             read_log(volume, self.applied, &mut |entry| {

@@ -125,9 +125,19 @@ enum Outcome {
 struct Volume {
     data: PathBuf,
     flags: &'static [&'static str],
+    /// The flags that `repair` gets too.
+    shared_flags: Vec<String>,
 }
 
 impl Volume {
+    fn new(data: PathBuf, flags: &'static [&'static str]) -> Self {
+        Self {
+            data,
+            flags,
+            shared_flags: Vec::new(),
+        }
+    }
+
     fn copy(&self, name: &str) -> Self {
         let data = self.data.with_file_name(name);
         if data.exists() {
@@ -140,11 +150,19 @@ impl Volume {
         Self {
             data,
             flags: self.flags,
+            shared_flags: self.shared_flags.clone(),
         }
     }
 
     /// Returns the node and a client once it answers, or else its last words.
     async fn start<W: Workload>(&self) -> Result<(Child, W), String> {
+        self.start_with(W::connect_to).await
+    }
+
+    async fn start_with<W: Workload>(
+        &self,
+        connect: impl AsyncFn(&str) -> anyhow::Result<W>,
+    ) -> Result<(Child, W), String> {
         let address = format!(
             "127.0.0.1:{}",
             standby_testkit::free_port().expect("a port")
@@ -154,6 +172,7 @@ impl Volume {
         command.args(["--standalone", SMALL_SEGMENTS, W::INTERFACE.flag()]);
         command
             .args(self.flags)
+            .args(&self.shared_flags)
             .args(["--client-listen", &address, "--data-dir"])
             .arg(&self.data);
         command
@@ -168,7 +187,7 @@ impl Volume {
                     return Ok(Some(Err(error)));
                 }
                 // A read of a key that was never written does not meet damaged values.
-                if let Ok(mut client) = W::connect_to(&address).await
+                if let Ok(mut client) = connect(&address).await
                     && client.read(KEYS).await.is_ok()
                 {
                     return Ok(Some(Ok(client)));
@@ -209,15 +228,31 @@ impl Volume {
         outcome
     }
 
+    /// Runs `repair`, and follows its advice for a blob directory that is lost.
+    fn repair_with(&self, approvals: &[&str]) -> Result<String, String> {
+        let shared = self.shared_flags.iter().map(String::as_str);
+        let flags: Vec<_> = shared.chain(approvals.iter().copied()).collect();
+        let report = repair_standalone(&self.data, &flags);
+        let missing = report.as_ref().err().and_then(|refusal| {
+            let (_, rest) = refusal.split_once("the blob directory ")?;
+            Some(rest.split_once(" does not exist")?.0)
+        });
+        let Some(missing) = missing else {
+            return report;
+        };
+        fs::create_dir(missing).expect("create the blob directory");
+        repair_standalone(&self.data, &flags)
+    }
+
     /// Repeats `repair` with the approvals that it asks for. Also returns whether it asked.
     fn repair(&self) -> (Result<String, String>, bool) {
         let approvals = ["--accept-data-loss", "--accept-auth-off"];
-        let asked = match repair_standalone(&self.data, &[]) {
+        let asked = match self.repair_with(&[]) {
             Err(refusal) if refusal.contains(approvals[0]) => refusal,
             report => return (report, false),
         };
         let count = 1 + usize::from(asked.contains(approvals[1]));
-        (repair_standalone(&self.data, &approvals[..count]), true)
+        (self.repair_with(&approvals[..count]), true)
     }
 
     async fn check<W: Contents>(&self) -> Result<(), String> {
@@ -280,7 +315,7 @@ async fn killed_volume<W: Contents>(volume: Volume) -> (Volume, Volume) {
 async fn run_matrix<W: Contents>(flags: &'static [&'static str], step: usize) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
-    let (volume, older) = killed_volume::<W>(Volume { data, flags }).await;
+    let (volume, older) = killed_volume::<W>(Volume::new(data, flags)).await;
     let mut files = Vec::new();
     list_files(&volume.data, Path::new(""), &mut files);
     files.sort();
@@ -324,7 +359,7 @@ async fn a_copy_of_a_running_node_names_that_cause_and_the_advised_copy_starts()
     type Etcd = etcd_client::Client;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let data = dir.path().join("data");
-    let volume = Volume { data, flags: &[] };
+    let volume = Volume::new(data, &[]);
     let mut node = volume.write::<Etcd>(OLDER_KEYS..KEYS - 1).await;
     node.kill().await.expect("end the node");
     // `cp` and `tar` may read the log's segment before a write, and its sync mark after it.

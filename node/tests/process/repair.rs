@@ -1,5 +1,6 @@
 //! `standby-node repair`, with the arguments that the manual and its script give.
 
+mod memory;
 mod state;
 
 use std::collections::BTreeMap;

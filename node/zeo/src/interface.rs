@@ -72,12 +72,11 @@ impl Interface for Zeo {
             memory_limit_bytes = shares.limit,
             "opened the object store"
         );
-        let default_blob_dir = || dir.path().join("blobs");
         let zeo = Self {
             options: options.clone(),
             shares,
             state_dir: dir.path().to_owned(),
-            blob_dir: options.blob_dir.clone().unwrap_or_else(default_blob_dir),
+            blob_dir: Directory::blobs_path(dir.path(), options.blob_dir.as_deref()),
             reader,
             directory,
             invalidations,

@@ -5,11 +5,13 @@
 //! revisions: a key that changed after the last lost revision is current, and any other may not be.
 
 mod alignment;
+mod budget;
+mod keys;
 mod recovery;
 mod replay;
 mod writes;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -19,12 +21,15 @@ use prost::Message as _;
 use standby_core::{Index, Position};
 use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Reclaimed, Remains};
 
-use self::recovery::{ReadLog, Sources};
+use self::budget::Budget;
+use self::keys::{Keys, Survey};
+use self::recovery::{ReadLog, Sources, WRITES_MAX};
 use self::writes::{Write, quoted};
 use super::index::Rev;
 use super::records::{self, Metadata};
 use super::write::Head;
 use crate::auth::{self, AuthStore, ENABLED_KEY, ROOT, TOKEN_KEY};
+use crate::memory::Memory;
 use crate::pb::statepb;
 
 /// The TTL of a lease whose record is lost. Its holder has that long to renew it.
@@ -33,22 +38,13 @@ const BATCH_BYTES: usize = 1 << 20;
 /// The most keys that one line of the report names as a hint within a reported range.
 const NAMED_KEYS_MAX: usize = 100;
 
-/// What the readable records say about a key.
-struct Newest {
-    created: i64,
-    version: i64,
-    lease: i64,
-    /// The start of the key's last unbroken run of records. Earlier records are dropped, because
-    /// the index derives a key's version by counting them.
-    whole_from: Rev,
-}
-
 /// A state that can be built from a damaged engine.
 pub struct Salvage {
     remains: Remains,
     /// All pairs other than records: the leases, the metadata, the alarms and the auth state.
     hot: BTreeMap<Bytes, Bytes>,
-    keys: HashMap<Vec<u8>, Newest>,
+    keys: Keys,
+    memory_limit: Option<u64>,
     /// The lost records that the log had.
     recovered: BTreeMap<Rev, Bytes>,
     /// The highest revision to keep.
@@ -72,7 +68,7 @@ impl Salvage {
 
     /// Whether any record is left.
     pub fn has_keys(&self) -> bool {
-        !self.keys.is_empty()
+        self.keys.has_any
     }
 
     /// Reads all of `remains`. The log begins after `base`, and `replays` says whether it has the entries
@@ -82,6 +78,7 @@ impl Salvage {
         replays: &dyn Fn(Position) -> bool,
         base: Position,
         log: ReadLog<'_>,
+        memory_limit: Option<u64>,
     ) -> io::Result<Self> {
         let mut hot = BTreeMap::new();
         for pair in remains.pairs() {
@@ -110,7 +107,8 @@ impl Salvage {
             recovered: BTreeMap::new(),
             remains,
             hot,
-            keys: HashMap::new(),
+            keys: Keys::default(),
+            memory_limit,
             revision: if ends_at_head {
                 head.revision
             } else {
@@ -185,14 +183,20 @@ impl Salvage {
             applied,
             head,
             is_restricted: self.hot.keys().any(restricts) || self.has_doubtful_rules(),
+            budget: Budget::within(self.memory_limit),
         };
         let found = sources.recover(&gaps)?;
+        let lacked_memory = sources.budget.was_exceeded();
         if found.is_exact {
             self.remains.gaps.retain(|gap| !is_among_records(gap));
         } else {
             let keys = found.records.values().map(|kv| quoted(&kv.key)).collect();
             self.name_keys("the log has the values, but not the versions, of", &keys);
             self.name_keys("by the log, the lost changes may concern", &found.doubtful);
+            if lacked_memory {
+                let hint = "a salvage with a higher memory limit may recover more from the log";
+                self.losses.push(hint.to_owned());
+            }
         }
         let encode = |(rev, kv)| (rev, records::encode_record(&kv));
         self.recovered.extend(found.records.into_iter().map(encode));
@@ -204,7 +208,9 @@ impl Salvage {
         let keys = [records::META_APPLIED, records::META_REVISION];
         let mut checkpoints = BTreeMap::new();
         let mut next = self.applied;
-        for (applied, revision) in self.remains.journaled_together(keys)?.iter().rev() {
+        // Each has a write of its own, so any earlier ones precede the writes that are aligned.
+        let journaled = self.remains.journaled_together(keys, WRITES_MAX + 1)?;
+        for (applied, revision) in journaled.iter().rev() {
             match records::decode_position(applied).zip(records::decode_number(revision)) {
                 Some((applied, revision)) if Some(applied) <= next => {
                     checkpoints.entry(applied.index).or_insert(revision);
@@ -263,30 +269,16 @@ impl Salvage {
     fn read_records(&mut self, head: Head) -> io::Result<Vec<RangeInclusive<i64>>> {
         let mut missing = Vec::new();
         let mut last = head.compacted.max(Head::EMPTY.revision);
-        let mut keys = HashMap::new();
+        let mut survey = Survey::default();
         self.each_record(&mut |rev, record| {
             if rev.main > last + 1 {
                 missing.push(last + 1..=rev.main - 1);
             }
             last = last.max(rev.main);
-            let kv = Metadata::decode(record)?;
-            // Version 0 is a deletion. It can follow any version, and only version 1 can follow it.
-            let follows = |before: &&Newest| match (before.version, kv.version) {
-                (0, version) => version == 1,
-                (_, 0) => true,
-                (old, new) => new == old + 1 && before.created == kv.create_revision,
-            };
-            let before = keys.get(&kv.key).filter(follows);
-            let newest = Newest {
-                created: kv.create_revision,
-                version: kv.version,
-                lease: kv.lease,
-                whole_from: before.map_or(rev, |before| before.whole_from),
-            };
-            keys.insert(kv.key, newest);
+            survey.add(rev, &Metadata::decode(record)?);
             Ok(())
         })?;
-        self.keys = keys;
+        self.keys = survey.finish();
         if head.revision > last {
             missing.push(last + 1..=head.revision);
         }
@@ -329,11 +321,7 @@ impl Salvage {
 
     /// Grants each lost lease again, because its keys would otherwise never expire.
     fn replace_lost_leases(&mut self) {
-        let attached = self
-            .keys
-            .values()
-            .map(|newest| newest.lease)
-            .filter(|id| *id != 0);
+        let attached = self.keys.leases.iter().copied();
         let lost = attached.filter(|id| !self.hot.contains_key(&records::lease_key(*id)));
         for id in lost.collect::<BTreeSet<_>>() {
             let lease = statepb::Lease {
@@ -413,8 +401,8 @@ impl Salvage {
 
     /// Durably writes the state, at `applied`, as a new engine in `dir`.
     pub fn write(&self, dir: &Path, applied: Position) -> io::Result<()> {
-        let engine = FjallEngine::open(dir, &records::engine_options());
-        let engine = engine.map_err(io::Error::other)?;
+        let options = Memory::new(self.memory_limit).size_engine(&records::engine_options());
+        let engine = FjallEngine::open(dir, &options).map_err(io::Error::other)?;
         if self.remains.has_segments()
             && engine.convert().map_err(io::Error::other)? != Reclaimed::Done
         {
@@ -423,21 +411,23 @@ impl Salvage {
         let write = |batch| engine.write(batch).map_err(io::Error::other);
         let mut batch = Batch::default();
         let mut bytes = 0;
-        self.each_record(&mut |rev, record| {
-            let key = records::record_key(rev);
-            let newest = self.keys.get(&Metadata::decode(&record[..])?.key);
-            if self.losses.is_empty() || newest.is_some_and(|newest| rev >= newest.whole_from) {
-                bytes += key.len() + record.len();
-                batch.put(key, record);
-            }
+        let mut put = |key: Bytes, value: Bytes| {
+            bytes += key.len() + value.len();
+            batch.put(key, value);
             if bytes >= BATCH_BYTES {
                 write(std::mem::take(&mut batch))?;
                 bytes = 0;
             }
+            io::Result::Ok(())
+        };
+        self.each_record(&mut |rev, record| {
+            if self.losses.is_empty() || self.keys.keeps(&Metadata::decode(&record[..])?.key, rev) {
+                put(records::record_key(rev), record)?;
+            }
             Ok(())
         })?;
         for (key, value) in &self.hot {
-            batch.put(key.clone(), value.clone());
+            put(key.clone(), value.clone())?;
         }
         batch.put(records::META_APPLIED, records::encode_position(applied));
         write(batch)?;

@@ -3,6 +3,7 @@
 //! The store is read first, because it holds the list of segments. Whatever cannot be read becomes
 //! a [`Gap`].
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -30,7 +31,7 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// Reads all files of the engine in `dir`, and changes none. Keeps the journals in memory.
+    /// Reads all files of the engine in `dir`, and changes none.
     pub fn read(dir: &Path, hot_keys_from: &'static [u8], after: AfterBreak) -> io::Result<Self> {
         Self::read_with(dir, hot_keys_from, after, None)
     }
@@ -80,9 +81,14 @@ impl Remains {
         Ok(remains)
     }
 
-    /// The values of two hot keys in each intact batch of the journals that has both, oldest first.
-    pub fn journaled_together(&self, keys: [&[u8]; 2]) -> io::Result<Vec<(Bytes, Bytes)>> {
-        journaled_together(&self.database, keys)
+    /// The values of two hot keys in the last `count` intact batches of the journals that have both,
+    /// oldest first.
+    pub fn journaled_together(
+        &self,
+        keys: [&[u8]; 2],
+        count: usize,
+    ) -> io::Result<VecDeque<(Bytes, Bytes)>> {
+        journaled_together(&self.database, keys, count)
     }
 
     /// Whether a damaged table may have had the latest change of `key`.
@@ -95,6 +101,13 @@ impl Remains {
     #[must_use]
     pub const fn has_segments(&self) -> bool {
         self.segments.is_some()
+    }
+
+    /// The files with records that opening the engine would discard, each with the offset of the first.
+    #[must_use]
+    pub fn into_leftovers(self) -> Vec<(PathBuf, u64)> {
+        self.segments
+            .map_or(Vec::new(), |segments| segments.leftovers)
     }
 
     /// The newest readable value of each key, in ascending order.

@@ -21,7 +21,7 @@ pub use error::VolumeError;
 pub use feed::{Committed, FeedSettings, Site, StoredFeed};
 pub use files::IDENTITY_FILE;
 pub use identity::Identity;
-pub use repair::MetadataFile;
+pub use repair::{FileRange, MetadataFile};
 pub use restore::Restore;
 pub use scrub::{ScrubFile, ScrubFinding, ScrubPass, ScrubPlace, StoredScrub};
 pub use state::{FIRST_LEVEL, PeerAddress, StoredView};

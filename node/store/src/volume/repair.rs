@@ -2,7 +2,8 @@
 //! as `NAME.damaged`.
 
 use std::fs;
-use std::io;
+use std::io::{self, Read as _, Seek as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -23,6 +24,12 @@ const NEW_STATE_DIR: &str = "engine.new";
 /// The name under which a replaced state is kept. It cannot be `engine`, because a node removes
 /// `engine.damaged`.
 const OLD_STATE: &str = "old-engine";
+
+/// The name under which the records are kept that a salvage cannot use.
+const DROPPED_RECORDS: &str = "records";
+
+/// Some bytes of a file. A range that ends at `u64::MAX` includes all that follow its start.
+pub type FileRange = (PathBuf, Range<u64>);
 
 /// A small file that a start needs, besides the identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,8 +146,56 @@ impl Volume {
         self.rename(&self.damaged_engine_dir(), &self.engine_dir())
     }
 
+    /// Durably saves parts of the state's files in a new directory, which it returns. A whole file is only
+    /// linked, so the state may remove it, but must not change it.
+    pub fn keep_records(&self, parts: &[FileRange]) -> Result<PathBuf, VolumeError> {
+        let kept = self.kept_as(DROPPED_RECORDS);
+        fs::create_dir(&kept).map_err(VolumeError::io("create", &kept))?;
+        for part in parts {
+            save(part, &kept).map_err(VolumeError::io("keep a copy of", &part.0))?;
+        }
+        let synced = sync_directory(&kept).and_then(|()| sync_directory(&self.path));
+        synced.map_err(VolumeError::io("sync", &kept))?;
+        Ok(kept)
+    }
+
+    /// Like [`Volume::keep_records`], but moves the whole state, so that the node starts with an empty one.
+    pub fn keep_state(&self) -> Result<PathBuf, VolumeError> {
+        let kept = self.kept_as(DROPPED_RECORDS);
+        self.rename(&self.engine_dir(), &kept)?;
+        Ok(kept)
+    }
+
+    /// Renames any quarantined state, so that a node does not remove it.
+    pub fn keep_quarantined(&self) -> Result<(), VolumeError> {
+        self.rename(
+            &self.damaged_engine_dir(),
+            &self.kept_as("quarantined-engine"),
+        )
+    }
+
+    /// Says which files a salvage has left in the volume at `path`, if any, for a message about a full disk.
+    #[must_use]
+    pub fn describe_kept(path: &Path) -> Option<String> {
+        let entries = fs::read_dir(path).ok()?.flatten();
+        // The node manages its quarantine itself, and the small files free no space.
+        let mut names: Vec<_> = entries
+            .filter(|entry| entry.path().is_dir())
+            .filter_map(|entry| entry.file_name().into_string().ok())
+            .filter(|name| name.contains(".damaged") && !name.starts_with("engine."))
+            .collect();
+        names.sort();
+        (!names.is_empty()).then(|| {
+            format!(
+                "a salvage has kept {} in the data directory, which the node never reads; move \
+                 that elsewhere to free space",
+                names.join(", ")
+            )
+        })
+    }
+
     /// An unused path for the damaged `name`.
-    pub fn kept_as(&self, name: &str) -> PathBuf {
+    fn kept_as(&self, name: &str) -> PathBuf {
         let mut path = self.path.join(format!("{name}.damaged"));
         let mut number = 1;
         while path.exists() {
@@ -154,6 +209,18 @@ impl Volume {
         unless_missing(fs::rename(from, to)).map_err(VolumeError::io("rename", from))?;
         sync_directory(&self.path).map_err(VolumeError::io("sync", &self.path))
     }
+}
+
+fn save((file, range): &FileRange, dir: &Path) -> io::Result<()> {
+    let path = dir.join(file.file_name().unwrap_or_default());
+    if *range == (0..u64::MAX) {
+        return fs::hard_link(file, path);
+    }
+    let mut source = fs::File::open(file)?;
+    source.seek(io::SeekFrom::Start(range.start))?;
+    let mut copy = fs::File::create(path.with_added_extension(format!("from-{}", range.start)))?;
+    io::copy(&mut source.take(range.end - range.start), &mut copy)?;
+    copy.sync_all()
 }
 
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {

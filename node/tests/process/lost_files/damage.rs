@@ -8,6 +8,9 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, IteratorRandom as _};
 
+/// The `--zeo-blob-dir` of a history that has one. It is in the volume, so that it is copied along.
+pub const BLOB_DIR: &str = "shared-blobs";
+
 /// The kinds of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
@@ -27,7 +30,7 @@ impl Part {
         match names[..] {
             ["log", ..] => Self::Log,
             ["engine", "records", ..] | ["engine", _, "segments", ..] => Self::Records,
-            ["engine", "blobs" | "stages", ..] => Self::Blobs,
+            ["engine", "blobs" | "stages", ..] | [BLOB_DIR, ..] => Self::Blobs,
             ["engine", _, ..] => Self::Index,
             _ => Self::Small,
         }
@@ -116,9 +119,15 @@ impl Files {
         }
     }
 
-    /// Flips a bit in the record that has `value`.
-    pub fn flip_value(&mut self, value: &str) {
-        for (_, bytes) in self.used(Part::Records) {
+    /// Whether any of the wanted files has `text`.
+    pub fn have(&self, text: &[u8], is_wanted: impl Fn(&Path) -> bool) -> bool {
+        let mut wanted = self.contents.iter().filter(|(path, _)| is_wanted(path));
+        wanted.any(|(_, bytes)| bytes.windows(text.len()).any(|window| window == text))
+    }
+
+    /// Flips a bit in the record or the log entry that has `value`.
+    pub fn flip_value(&mut self, part: Part, value: &str) {
+        for (_, bytes) in self.used(part) {
             if let Some(at) = bytes
                 .windows(value.len())
                 .position(|text| text == value.as_bytes())
@@ -137,7 +146,7 @@ impl Files {
         parts.retain(|part| *part == Index || self.used(*part).next().is_some());
         let part = *parts.choose(rng).expect("a part");
         let moment = rng.random_range(0..older.len());
-        match (rng.random_range(0..20), targets.last()) {
+        match (rng.random_range(0..22), targets.last()) {
             (0..6, _) => {
                 self.take_part(part, &older[moment]);
                 format!("{part:?} is from moment {moment}")
@@ -152,8 +161,14 @@ impl Files {
                 "the newest files are short".to_owned()
             }
             (8..11, Some(value)) => {
-                self.flip_value(value);
+                self.flip_value(Records, value);
                 format!("the record of {value} is damaged")
+            }
+            (11..13, _) => {
+                // The records are then ahead of the checkpoint, as after a kill.
+                self.take_part(Index, &older[older.len() - 1]);
+                self.shorten_newest(Log, rng.random_range(1..4_000));
+                "the last checkpoint is missing, and the log is short".to_owned()
             }
             _ => self.damage_file(rng, part, &older[moment]),
         }

@@ -1,34 +1,42 @@
 //! Histories of etcd requests, with the outcomes that etcd's API defines for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
+use etcd_client::{Client, ConnectOptions};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use standby_core::{Entry, Epoch};
 use standby_etcd::command::{self, Command};
+use standby_etcd::pb::commandpb::auth_change::Change;
+use standby_etcd::pb::commandpb::{AddUser, Caller, ManageRoot};
 use standby_etcd::pb::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use standby_etcd::pb::etcdserverpb::request_op::Request;
 use standby_etcd::pb::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
 };
 use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
-use standby_interface::{LEVEL_5, StateMachine as _};
+use standby_interface::{LEVEL_2, LEVEL_5, StateMachine as _};
 use standby_store::engine::{Engine as _, FjallEngine};
 
 use super::history::{History, KEYS, Subject, padded, replay, unpadded};
-use super::model::{State, Version};
-use crate::workload::etcd_key;
+use super::model::{State, USERS, Version};
+use crate::workload::{Workload as _, etcd_key};
 
 pub const UNKNOWN_LEASE: i64 = 99;
 const ENTRIES: u64 = 75;
+const ROOT: &str = "root";
+const PASSWORD: &str = "secret";
+const PASSWORD_HASH: &str = "$2b$04$5eOqb4oZwDpqHLOLUtt5g.zojnUBk.UojWeBLLR0YfLamDakxmNIq";
 
 pub struct Requests {
     pub history: History,
     /// The index of the entry that granted each lease.
     leases: BTreeMap<i64, u64>,
+    /// Empty while authentication is off. Only root has a permission.
+    users: BTreeSet<&'static str>,
 }
 
 fn put_request(key: u64, value: &str, lease: i64) -> PutRequest {
@@ -37,6 +45,14 @@ fn put_request(key: u64, value: &str, lease: i64) -> PutRequest {
         value: padded(value),
         lease,
         ..PutRequest::default()
+    }
+}
+
+/// The version of [`USERS`].
+fn listing<'a>(users: impl Iterator<Item = &'a str>) -> Version {
+    Version {
+        value: Vec::from_iter(users).join(", "),
+        ..Version::default()
     }
 }
 
@@ -49,6 +65,7 @@ impl Requests {
         Self {
             history: History::new(empty, level),
             leases: BTreeMap::new(),
+            users: BTreeSet::new(),
         }
     }
 
@@ -76,7 +93,46 @@ impl Requests {
         if state.keys != self.history.state().keys {
             state.mark = mark;
         }
-        self.history.push(command::encode(command), state);
+        self.log_as(ROOT, command, state);
+    }
+
+    fn log_as(&mut self, user: &str, command: Command, state: State) {
+        let has_auth = self.history.state().keys.contains_key(&USERS);
+        let caller = has_auth.then(|| Caller::named(user));
+        self.history
+            .push(command::encode_as(command, caller), state);
+    }
+
+    /// Adds or deletes a user. The first must be root, which enables authentication.
+    fn toggle_user(&mut self, name: &'static str) {
+        let change = if !self.users.insert(name) {
+            self.users.remove(name);
+            Change::DeleteUser(name.to_owned())
+        } else if name == ROOT {
+            Change::ManageRoot(ManageRoot {
+                password_hash: PASSWORD_HASH.into(),
+                token_key: vec![7; 32].into(),
+            })
+        } else {
+            Change::AddUser(AddUser {
+                name: name.to_owned(),
+                password_hash: PASSWORD_HASH.into(),
+                no_password: false,
+            })
+        };
+        let mut state = self.history.state().clone();
+        state
+            .keys
+            .insert(USERS, listing(self.users.iter().copied()));
+        self.log_as(ROOT, command::auth(change), state);
+    }
+
+    /// Logs a put that is refused only for its caller, and then one that takes effect.
+    fn put_after_a_denied_one(&mut self, denied: u64, key: u64, value: String) {
+        let state = self.history.state().clone();
+        self.log_as("guest", put_request(denied, "denied", 0).into(), state);
+        self.put(key, &value, 0);
+        self.history.targets.push(value);
     }
 
     pub fn put(&mut self, key: u64, value: &str, lease: i64) {
@@ -149,7 +205,7 @@ impl Requests {
         let other = (key + rng.random_range(1..KEYS)) % KEYS;
         let lease = rng.random_range(1..3);
         let value = self.history.new_value(key);
-        match rng.random_range(0..20) {
+        match rng.random_range(0..if self.users.is_empty() { 20 } else { 24 }) {
             0..2 => self.toggle_lease(lease, rng.random_bool(0.3)),
             2..4 => self.put(key, &value, lease),
             4..6 => {
@@ -166,16 +222,32 @@ impl Requests {
                 let revision = self.history.state().mark.cast_signed() - rng.random_range(0..8);
                 self.log(command::compact(revision.max(1)), &[], |_, _| false);
             }
+            20..22 => self.toggle_user(["guest", "other"][rng.random_range(0..2)]),
+            22..24 => self.put_after_a_denied_one(other, key, value),
             _ => self.put(key, &value, 0),
         }
     }
 }
 
-impl Subject for etcd_client::Client {
+impl Subject for Client {
     fn generate(rng: &mut StdRng) -> History {
-        let mut requests = Requests::new(if rng.random_bool(0.8) { LEVEL_5 } else { 1 });
+        let auth_from = rng
+            .random_bool(0.4)
+            .then(|| rng.random_range(0..ENTRIES / 2));
+        let lowest_level = auth_from.map_or(1, |_| LEVEL_2);
+        let mut requests = Requests::new(if rng.random_bool(0.8) {
+            LEVEL_5
+        } else {
+            lowest_level
+        });
+        requests.history.keys.insert(USERS);
         let compacts = rng.random_bool(0.5);
         while requests.history.next_index() < ENTRIES {
+            if requests.users.is_empty()
+                && auth_from.is_some_and(|index| index <= requests.history.next_index())
+            {
+                requests.toggle_user(ROOT);
+            }
             requests.add_random(rng, compacts);
         }
         requests.history
@@ -196,7 +268,27 @@ impl Subject for etcd_client::Client {
         }
     }
 
+    async fn log_in(address: &str) -> anyhow::Result<Self> {
+        let mut client = Self::connect_to(address).await?;
+        match client.read(KEYS).await {
+            Err(error) if error.to_string().contains("user name is empty") => {
+                let options = ConnectOptions::new().with_user(ROOT, PASSWORD);
+                Ok(Self::connect([address], Some(options)).await?)
+            }
+            _ => Ok(client),
+        }
+    }
+
     async fn version_of(&mut self, key: u64) -> anyhow::Result<Option<Version>> {
+        if key == USERS {
+            let mut auth = self.auth_client();
+            let login = auth.authenticate(ROOT.into(), PASSWORD.into()).await;
+            if login.is_err_and(|error| error.to_string().contains("not enabled")) {
+                return Ok(None);
+            }
+            let users = self.user_list().await?;
+            return Ok(Some(listing(users.users().iter().map(String::as_str))));
+        }
         let answer = self.get(etcd_key(key), None).await?;
         Ok(answer.kvs().first().map(|kv| Version {
             value: unpadded(kv.value()),

@@ -4,6 +4,8 @@
 //! - After an approved repair, each key that differs was named, or lies in a reported range.
 //! - A refused start or repair changes no file, and a start before the repair recovers no less.
 //! - After a repair has succeeded, the node serves, and a second one needs no approval.
+//! - A record that an approved repair drops stays on the volume, also after the next start.
+//! - A repair without the node's blob directory is refused, and few repairs give up.
 //!
 //! `DAMAGE_SEEDS`, such as `0..1000` or `7,19`, chooses other seeds for each interface.
 
@@ -15,11 +17,11 @@ use rand::{Rng as _, SeedableRng as _};
 use standby_interface::LEVEL_5;
 
 use super::Volume;
-use super::damage::{Files, Part};
+use super::damage::{BLOB_DIR, Files, Part};
 use super::etcd_history::{Requests, UNKNOWN_LEASE};
-use super::history::{History, KEYS, Moment, Subject};
+use super::history::{History, KEYS, Moment, Subject, padded};
 use super::model::{Answers, Model};
-use super::zeo_history::{Action, Transactions};
+use super::zeo_history::{Action, BLOB_RECORD, Transactions};
 use crate::repair::repair_standalone;
 use crate::workload::Zeo;
 
@@ -29,6 +31,9 @@ const DEFAULT_SEEDS: &str = "0..30";
 const SYNC_MARK: &str = "log/.synced";
 /// A node exits with these words if it meets damage that its next start can repair from the log.
 const RESTART_REQUEST: &str = "fatal error, exiting";
+/// The share of the repairs that may give up, and how many more may in a small sample.
+const GIVE_UP_PERCENT_MAX: usize = 5;
+const GIVE_UP_MARGIN: usize = 2;
 
 /// How a repair has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +51,8 @@ struct Case {
     files: Files,
     keys: BTreeSet<u64>,
     model: Model,
+    has_blob_dir: bool,
+    has_memory_limit: bool,
 }
 
 impl Case {
@@ -83,18 +90,30 @@ impl Case {
             files,
             keys,
             model,
+            has_blob_dir: history.has_blob_dir,
+            has_memory_limit: history.has_memory_limit,
         }
     }
 
     fn volume(&self, name: &str) -> Volume {
         let data = self.dir.path().join(name);
         self.files.write(&data);
-        Volume { data, flags: &[] }
+        let blob_dir = format!("--zeo-blob-dir={}", data.join(BLOB_DIR).display());
+        let shared_flags = [
+            self.has_blob_dir.then_some(blob_dir),
+            self.has_memory_limit
+                .then(|| "--memory-limit=128Mi".to_owned()),
+        ];
+        Volume {
+            data,
+            flags: &[],
+            shared_flags: shared_flags.into_iter().flatten().collect(),
+        }
     }
 
     /// Starts the node, reads every key, and kills it. Fails with its last words if it does not serve.
     async fn serve_once<S: Subject>(&self, volume: &Volume) -> Result<Answers, String> {
-        let (mut node, mut client) = volume.start::<S>().await?;
+        let (mut node, mut client) = volume.start_with(S::log_in).await?;
         let mut answers = Answers::new();
         for &key in &self.keys {
             let answer = client.version_of(key).await;
@@ -123,6 +142,41 @@ impl Case {
             return Ok(());
         }
         Err(format!("{changed:?} changed before the refusal: {refusal}"))
+    }
+
+    /// Requires that each value which the state's files had, and the node does not serve, is still among
+    /// the files that came from them. The old log does not count, because it may be damaged there.
+    fn require_kept(&self, volume: &Volume, recovered: &BTreeSet<u64>) -> Result<(), String> {
+        let now = Files::read(&volume.data);
+        let is_state = |path: &Path| matches!(Part::of(path), Part::Records | Part::Blobs);
+        let is_no_log = |path: &Path| !path.to_string_lossy().starts_with("log");
+        for key in self.keys.difference(recovered) {
+            if let Some(lost) = self.model.last().keys.get(key) {
+                let value = padded(lost.value.trim_start_matches(BLOB_RECORD));
+                if self.files.have(&value, is_state) && !now.have(&value, is_no_log) {
+                    return Err(format!("the record of {} is destroyed", lost.value));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// A repair that is given every approval, but not the blob directory, must not take the blobs for lost.
+    fn require_refusal_without_blob_dir(&self, volume: &Volume) -> Result<(), String> {
+        let has_records = self
+            .files
+            .contents
+            .keys()
+            .any(|path| Part::of(path) == Part::Records);
+        if !self.has_blob_dir || !has_records {
+            return Ok(());
+        }
+        match repair_standalone(&volume.data, &["--accept-data-loss"]) {
+            Err(refusal) if refusal.contains("--zeo-blob-dir") => {
+                self.require_unchanged(volume, &refusal)
+            }
+            report => Err(format!("the blob directory is not asked for: {report:?}")),
+        }
     }
 
     /// Checks what a repaired volume serves, and returns the keys that it has recovered.
@@ -157,7 +211,11 @@ impl Case {
             (false, false) => (Ending::Exact, self.model.check_exact(&answers)),
         };
         checked.map_err(fail)?;
-        Ok((ending, self.model.recovered(&answers)))
+        let recovered = self.model.recovered(&answers);
+        if has_asked {
+            self.require_kept(volume, &recovered).map_err(fail)?;
+        }
+        Ok((ending, recovered))
     }
 
     async fn start_first<S: Subject>(&self) -> Result<BTreeSet<u64>, String> {
@@ -183,14 +241,15 @@ impl Case {
 
     async fn repair_first<S: Subject>(&self) -> Result<(Ending, BTreeSet<u64>), String> {
         let volume = self.volume("repaired");
-        let mut report = repair_standalone(&volume.data, &[]);
+        self.require_refusal_without_blob_dir(&volume)?;
+        let mut report = volume.repair_with(&[]);
         let has_asked = report.is_err();
         if let Err(refusal) = &report {
             self.require_unchanged(&volume, refusal)?;
-            report = repair_standalone(&volume.data, &["--accept-data-loss", "--accept-auth-off"]);
+            report = volume.repair_with(&["--accept-data-loss", "--accept-auth-off"]);
         }
         if let Ok(report) = &report {
-            let again = repair_standalone(&volume.data, &[]);
+            let again = volume.repair_with(&[]);
             again.map_err(|error| format!("a second repair fails: {error}\nafter:\n{report}"))?;
         }
         self.check_repaired::<S>(&volume, (report, has_asked)).await
@@ -254,6 +313,9 @@ async fn run_seeds<S: Subject>(seeds: impl IntoIterator<Item = u64>) {
     }
     eprintln!("{:?}: {endings:?}", S::INTERFACE);
     assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    let given_up = endings.get(&Ending::Impossible).copied().unwrap_or(0);
+    let allowed = GIVE_UP_MARGIN + endings.values().sum::<usize>() * GIVE_UP_PERCENT_MAX / 100;
+    assert!(given_up <= allowed, "{given_up} repairs gave up");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -276,7 +338,7 @@ async fn refused_put_does_not_replace_the_damaged_one_after_it() {
     requests.put(3, "later", 0);
     requests.history.stop(10);
     let case = Case::new::<Etcd>(&requests.history, |files, _| {
-        files.flip_value("acknowledged");
+        files.flip_value(Part::Records, "acknowledged");
     });
     assert_eq!(
         case.check::<Etcd>().await,
@@ -426,7 +488,7 @@ async fn state_is_recreated_before_the_whole_log_can_be_released() {
         files.take_part(Part::Blobs, &Files::default());
     });
     let volume = case.volume("data");
-    repair_standalone(&volume.data, &[]).expect("repaired");
+    volume.repair_with(&[]).expect("repaired");
     let answers = case.serve_once::<Zeo>(&volume).await.expect("it serves");
     assert_eq!(case.model.recovered(&answers), case.keys);
 }
@@ -453,7 +515,9 @@ async fn every_key_whose_replayed_compare_may_fail_is_named() {
         applied,
         logged: history.states.len() - 1,
     });
-    let case = Case::new::<Etcd>(&history, |files, _| files.flip_value("the lock"));
+    let case = Case::new::<Etcd>(&history, |files, _| {
+        files.flip_value(Part::Records, "the lock")
+    });
     let repaired = case.repair_first::<Etcd>().await;
     assert_eq!(repaired.map(|(ending, _)| ending), Ok(Ending::Approved));
 }
@@ -481,4 +545,87 @@ async fn records_beyond_the_damage_of_an_unreleased_log_stay_on_the_volume() {
         kept.values()
             .any(|bytes| String::from_utf8_lossy(bytes).contains(&lost))
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_record_whose_log_entry_is_damaged_stays_on_the_volume() {
+    type Etcd = etcd_client::Client;
+    // The record is in the end of a listed segment, or in an unlisted one. A state that is damaged too is
+    // recreated if the log begins with the first entry.
+    for (later_puts, retained, is_state_damaged) in
+        [(0, 10, false), (30, 10, false), (0, usize::MAX, true)]
+    {
+        let mut requests = Requests::new(LEVEL_5);
+        requests.put(2, "first", 0);
+        for number in 0..60 {
+            requests.put(0, &number.to_string(), 0);
+        }
+        requests.history.stop(retained);
+        let released = requests.history.moments[0].released;
+        for _ in 0..later_puts {
+            requests.put(0, "between", 0);
+        }
+        requests.put(1, "the only copy", 0);
+        requests.put(0, "later", 0);
+        requests.history.stop(0);
+        requests.history.moments[1].released = released;
+        let case = Case::new::<Etcd>(&requests.history, |files, older| {
+            files.take_part(Part::Index, &older[0]);
+            files.flip_value(Part::Log, "the only copy");
+            if is_state_damaged {
+                files.flip_value(Part::Records, "first");
+            }
+        });
+        let (ending, recovered) = case.check::<Etcd>().await.expect("the loss is reported");
+        assert!(ending == Ending::Approved && !recovered.contains(&1));
+        let files = Files::read(&case.dir.path().join("repaired"));
+        assert!(files.have(b"the only copy", |path| path.starts_with("records.damaged")));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repair_with_the_wrong_blob_directory_drops_no_object() {
+    let mut site = edited_site();
+    site.history.has_blob_dir = true;
+    site.commit(&[1], Action::StoreBlob);
+    edit(&mut site);
+    site.history.stop(0);
+    let case = Case::new::<Zeo>(&site.history, |files, _| {
+        files.take_part(Part::Index, &Files::default());
+    });
+    let volume = case.volume("data");
+    case.require_refusal_without_blob_dir(&volume).unwrap();
+    let mistyped = volume.data.join("mistyped");
+    let flags = [
+        "--accept-data-loss",
+        "--zeo-blob-dir",
+        mistyped.to_str().unwrap(),
+    ];
+    let refusal = repair_standalone(&volume.data, &flags).unwrap_err();
+    assert!(refusal.contains("mistyped does not exist") && !mistyped.exists());
+
+    // An empty directory may be a mount point, or the result of a start without the flag.
+    std::fs::create_dir(&mistyped).unwrap();
+    let report = repair_standalone(&volume.data, &flags).unwrap();
+    assert!(report.contains(".blob is damaged"), "{report}");
+    let answers = case.serve::<Zeo>(&volume).await.expect("it serves");
+    assert_eq!(case.model.recovered(&answers), case.keys);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_that_a_new_index_leaves_out_is_set_aside() {
+    let mut site = edited_site();
+    let damaged = site.history.new_value(1);
+    site.commit(&[1], Action::Store);
+    edit(&mut site);
+    site.history.stop(0);
+    let case = Case::new::<Zeo>(&site.history, |files, _| {
+        files.take_part(Part::Index, &Files::default());
+        files.flip_value(Part::Records, &damaged);
+    });
+    case.check::<Zeo>().await.expect("the loss is reported");
+    let files = Files::read(&case.dir.path().join("repaired"));
+    assert!(files.have(&padded(&damaged)[1..], |path| {
+        path.starts_with("records.damaged")
+    }));
 }

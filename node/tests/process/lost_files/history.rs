@@ -48,6 +48,11 @@ pub trait Subject: Workload {
     /// Applies `entries` to the state in `dir`, finishes any compaction or pack, and closes it.
     fn apply(dir: &Path, history: &History, entries: &[Entry]);
 
+    /// Connects with the permission to read everything.
+    async fn log_in(address: &str) -> anyhow::Result<Self> {
+        Self::connect_to(address).await
+    }
+
     async fn version_of(&mut self, key: u64) -> anyhow::Result<Option<Version>>;
 }
 
@@ -71,6 +76,10 @@ pub struct History {
     pub level: u32,
     /// Whether the engine writes tables although it has little data.
     pub flushes: bool,
+    /// Whether the node runs with `--zeo-blob-dir`.
+    pub has_blob_dir: bool,
+    /// Whether the node and `repair` run with the lowest memory limit.
+    pub has_memory_limit: bool,
 }
 
 impl History {
@@ -83,6 +92,8 @@ impl History {
             targets: Vec::new(),
             level,
             flushes: false,
+            has_blob_dir: false,
+            has_memory_limit: false,
         }
     }
 
@@ -117,6 +128,7 @@ impl History {
 
     pub fn choose_moments(&mut self, rng: &mut StdRng) {
         self.flushes = rng.random_bool(0.3);
+        self.has_memory_limit = rng.random_bool(0.5);
         let retained = [0, 15, 30, 30, usize::MAX][rng.random_range(0..5)];
         for number in 1..=MOMENTS {
             let logged = self.entries.len() * number / MOMENTS;

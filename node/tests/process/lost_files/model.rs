@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::workload::etcd_key;
 
+/// The key that stands for etcd's auth state. It exists while authentication is on, and lists the users.
+pub const USERS: u64 = 1_000;
+
 /// The current version of a key or an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Version {
@@ -56,7 +59,7 @@ fn number_after(line: &str, words: &str) -> Option<u64> {
 }
 
 impl Model {
-    fn last(&self) -> &State {
+    pub fn last(&self) -> &State {
         self.states.last().expect("the empty state")
     }
 
@@ -135,6 +138,10 @@ impl Model {
     }
 
     fn explains(&self, line: &str, key: u64, found: Option<&Version>) -> bool {
+        if key == USERS {
+            return line.contains("changes of users, passwords and roles may be lost")
+                && (found.is_some() || line.contains("authentication will be OFF"));
+        }
         if line.contains("may succeed or fail differently") {
             return self.names(line, key);
         }

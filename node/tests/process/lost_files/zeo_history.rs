@@ -15,13 +15,14 @@ use standby_zeo_store::{
     Change, Command, Commit, Directory, HOT_KEYS_FROM, Metadata, StageId, StoreOptions, ZeoState,
 };
 
+use super::damage::BLOB_DIR;
 use super::history::{FILE_BYTES, History, Subject, padded, replay, unpadded};
 use super::model::{State, Version};
 use crate::workload::Zeo;
 
 const ENTRIES: u64 = 60;
 /// The record of an object that has a blob.
-const BLOB_RECORD: &str = "blob ";
+pub const BLOB_RECORD: &str = "blob ";
 
 /// What a transaction does to each of its objects.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -140,6 +141,7 @@ impl Subject for Zeo {
     fn generate(rng: &mut StdRng) -> History {
         let mut transactions = Transactions::new();
         transactions.commit(&[0], Action::Store);
+        transactions.history.has_blob_dir = rng.random_bool(0.4);
         let packs = rng.random_bool(0.7);
         while transactions.history.next_index() < ENTRIES {
             transactions.add_random(rng, packs);
@@ -148,7 +150,8 @@ impl Subject for Zeo {
     }
 
     fn apply(dir: &Path, history: &History, entries: &[Entry]) {
-        let files = Directory::open(dir, None).expect("open the directory");
+        let blob_dir = history.has_blob_dir.then(|| dir.with_file_name(BLOB_DIR));
+        let files = Directory::open(dir, blob_dir.as_deref()).expect("open the directory");
         let index = FjallEngine::open(&dir.join("index"), &history.engine_options(HOT_KEYS_FROM));
         let index = Arc::new(index.expect("open the index"));
         let options = StoreOptions {

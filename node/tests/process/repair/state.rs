@@ -22,7 +22,7 @@ fn release_log<W: Workload>(data: &Path, id: &NodeId) -> PathBuf {
 }
 
 /// Flips a bit in each of the files in `dir` that contain `text`, and returns their number.
-fn damage_text(dir: &Path, text: &[u8]) -> usize {
+pub(super) fn damage_text(dir: &Path, text: &[u8]) -> usize {
     let files = fs::read_dir(dir)
         .expect("list")
         .map(|entry| entry.expect("list").path());

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use rustix::process::{Pid, Signal, kill_process};
-use standby_testkit::Polling;
+use standby_testkit::{Interface, Polling};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
@@ -20,10 +20,15 @@ use crate::workload::Workload as _;
 
 /// Starts a node, and returns it with the client address that it logs.
 pub async fn start(data_dir: &Path, flags: &[&str]) -> (Child, String) {
+    start_as(Interface::Zeo, data_dir, flags).await
+}
+
+/// Like [`start`], for either interface.
+pub async fn start_as(interface: Interface, data_dir: &Path, flags: &[&str]) -> (Child, String) {
     let mut node = Command::new(binary())
         .args([
             "--standalone",
-            "--interface=zeo",
+            interface.flag(),
             "--log-format=json",
             SMALL_SEGMENTS,
         ])

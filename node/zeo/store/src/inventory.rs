@@ -106,11 +106,11 @@ impl Inventory {
         self.unlisted.iter().filter_map(|name| name.records_id())
     }
 
-    /// The record files that have leftovers, each with the offset at which those begin.
-    pub fn leftover_records(&self) -> impl Iterator<Item = (u32, u64)> {
+    /// The files that have leftovers, each with the offset at which those begin.
+    pub fn leftovers(&self) -> impl Iterator<Item = (FileName, u64)> {
         let long = self.listed.iter().filter(|file| file.size > Some(file.len));
-        let tails = long.filter_map(|file| Some((file.name.records_id()?, file.len)));
-        tails.chain(self.unlisted_records().map(|id| (id, 0)))
+        let tails = long.map(|file| (file.name, file.len));
+        tails.chain(self.unlisted.iter().map(|name| (*name, 0)))
     }
 
     /// Whether a pack may have moved records between a listed file and an unlisted one.

@@ -11,17 +11,16 @@ mod records;
 mod stages;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io::{self, Seek as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_core::{Entry, Index as LogIndex, Position};
-use standby_store::disk::sync_directory;
 use standby_store::engine::{
     AfterBreak, Batch, Engine as _, FjallEngine, FjallOptions, Gap, Remains,
 };
+use standby_store::volume::FileRange;
 use standby_zeo_protocol::{Oid, Tid};
 
 use self::frames::Frames;
@@ -79,24 +78,17 @@ impl Salvage {
         Ok(!Stages::examine(&files, &meta, base, log)?.are_intact())
     }
 
+    /// The files of the store in `dir` with data that a start would discard, each with the offset of that.
+    pub fn leftovers(dir: &Path, blob_dir: Option<&Path>) -> Result<Vec<(PathBuf, u64)>> {
+        let (files, _, inventory) = take_inventory(dir, blob_dir)?;
+        let locate = |(name, offset)| (files.locate(name), offset);
+        Ok(inventory.leftovers().map(locate).collect())
+    }
+
     /// Makes the store in `dir` open although files are short or missing. A start would otherwise
     /// quarantine it if its view lists another node. Returns the stage files that stay damaged.
-    /// The records that the next start would discard are first saved in the new directory `keep_in`.
-    pub fn patch_files(
-        dir: &Path,
-        blob_dir: Option<&Path>,
-        keep_in: Option<&Path>,
-    ) -> Result<Vec<PathBuf>> {
-        let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
-        let index = Index(Arc::new(FjallEngine::open(&dir.join("index"), &options)?));
-        let files = Directory::open(dir, blob_dir)?;
-        let meta = index.meta()?.unwrap_or_default();
-        let inventory = Inventory::take(&files, &meta, &index.files()?)?;
-        if let Some(kept) = keep_in {
-            for (id, offset) in inventory.leftover_records() {
-                keep_from(&files.locate(FileName::Records(id)), offset, kept)?;
-            }
-        }
+    pub fn patch_files(dir: &Path, blob_dir: Option<&Path>) -> Result<Vec<PathBuf>> {
+        let (files, meta, inventory) = take_inventory(dir, blob_dir)?;
         for file in inventory.listed {
             if file.damage().is_some() {
                 file.patch(&files)?;
@@ -155,7 +147,10 @@ impl Salvage {
         };
         let is_current = is_reached && !has_moved;
         let is_continued = is_current && stages.blocked.is_none();
-        if !is_current && remains.gaps.is_empty() && inventory.leftover_records().next().is_some() {
+        let has_later_records = inventory
+            .leftovers()
+            .any(|(name, _)| name.records_id().is_some());
+        if !is_current && remains.gaps.is_empty() && has_later_records {
             let outdated = "the index and the record files are from different moments";
             remains.is_damaged = true;
             remains.gaps.push(Gap {
@@ -287,6 +282,16 @@ impl Salvage {
         self.stages.blocked.map(|blocked| blocked.last_applicable)
     }
 
+    /// The parts of record files that the new index leaves out, so that the next pack erases them.
+    pub fn skipped(&self) -> Vec<FileRange> {
+        let skipped = self
+            .records
+            .iter()
+            .flat_map(|records| records.skipped.clone());
+        let locate = |(id, bytes)| (self.files.locate(FileName::Records(id)), bytes);
+        skipped.map(locate).collect()
+    }
+
     /// Whether [`Salvage::write_index`] is needed.
     pub fn has_damaged_index(&self) -> bool {
         self.remains.is_damaged
@@ -386,19 +391,11 @@ fn are_replayed(
     Ok(true)
 }
 
-/// Durably saves what `file` has from `offset` on in the directory `kept`.
-fn keep_from(file: &Path, offset: u64, kept: &Path) -> io::Result<()> {
-    fs::create_dir_all(kept)?;
-    let path = kept.join(file.file_name().unwrap_or_default());
-    if offset == 0 {
-        fs::hard_link(file, path)?;
-    } else {
-        let mut source = fs::File::open(file)?;
-        source.seek(io::SeekFrom::Start(offset))?;
-        let mut copy = fs::File::create(path.with_added_extension(format!("from-{offset}")))?;
-        io::copy(&mut source, &mut copy)?;
-        copy.sync_all()?;
-    }
-    sync_directory(kept)?;
-    sync_directory(&kept.join(".."))
+fn take_inventory(dir: &Path, blob_dir: Option<&Path>) -> Result<(Directory, Meta, Inventory)> {
+    let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
+    let index = Index(Arc::new(FjallEngine::open(&dir.join("index"), &options)?));
+    let files = Directory::open(dir, blob_dir)?;
+    let meta = index.meta()?.unwrap_or_default();
+    let inventory = Inventory::take(&files, &meta, &index.files()?)?;
+    Ok((files, meta, inventory))
 }

@@ -13,8 +13,9 @@ use prost::Message as _;
 use standby_core::{Entry, EntryKind, Index, Position};
 
 use super::alignment::{Alignment, Samples, Window};
+use super::budget::{Budget, ITEM_BYTES};
 use super::replay::{Records, Stretch};
-use super::writes::{Write, digest, quoted};
+use super::writes::{Touched, Write, digest, quoted};
 use crate::command::{self, Command};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::mvccpb::KeyValue;
@@ -23,7 +24,7 @@ use crate::state::records::is_tombstone;
 use crate::state::write::Head;
 
 /// The most writes that are aligned, from the last one back. They are all in memory.
-const WRITES_MAX: usize = 100_000;
+pub(super) const WRITES_MAX: usize = 100_000;
 
 /// Passes each readable log entry after a position to a function.
 pub type ReadLog<'a> = &'a dyn Fn(Position, &mut dyn FnMut(Entry)) -> io::Result<()>;
@@ -53,6 +54,7 @@ pub(super) struct Sources<'a> {
     pub head: Head,
     /// Whether the state may have authentication, an alarm or a mirror.
     pub is_restricted: bool,
+    pub budget: Budget,
 }
 
 impl Sources<'_> {
@@ -63,7 +65,8 @@ impl Sources<'_> {
         let mut samples = Samples::new();
         let mut survivors = BTreeSet::new();
         self.each_record(|rev, kv| {
-            if self.head.revision.abs_diff(rev.main) < WRITES_MAX as u64 {
+            // Each aligned revision has a write of its own.
+            if self.head.revision.abs_diff(rev.main) < window.writes.len() as u64 {
                 survivors.extend(Some(rev).filter(is_in_gap));
                 samples.insert(rev.main, kv);
             }
@@ -110,6 +113,7 @@ impl Sources<'_> {
         // The first is the index after which the window begins, and the others are those of its writes.
         let mut indexes = VecDeque::from([self.base.index]);
         let mut has_applied = false;
+        let mut bytes = 0;
         (self.log)(self.base, &mut |entry| {
             if has_applied {
                 return;
@@ -122,12 +126,15 @@ impl Sources<'_> {
                 is_opaque || matches!(command, Some(Ok(Command::Auth(_) | Command::Alarm(_))));
             let write = command.and_then(Result::ok).and_then(Write::of);
             indexes.extend(write.is_some().then_some(entry.position.index));
+            bytes += write.as_ref().map_or(0, Write::bytes);
             window.writes.extend(write.map(Write::digested));
             if begins_history || is_opaque {
                 window.writes.clear();
                 indexes = [entry.position.index].into();
-            } else if window.writes.len() > WRITES_MAX {
-                window.writes.pop_front();
+                bytes = 0;
+            }
+            while window.writes.len() > WRITES_MAX || !self.budget.fits(bytes) {
+                bytes -= window.writes.pop_front().as_ref().map_or(0, Write::bytes);
                 indexes.pop_front();
             }
         })?;
@@ -163,39 +170,63 @@ impl Sources<'_> {
         let Some((start, last)) = start.zip(last) else {
             return Ok(None);
         };
-        let stretch = self.stretch(start..last.min(self.head.revision) + 1)?;
-        Ok(stretch.replay(window, alignment))
+        let last = last.clamp(start, self.head.revision);
+        let writes = *alignment.candidates(start).start()..=*alignment.candidates(last).end();
+        let touched = Touched::by(window.writes.range(writes));
+        let stretch = self.stretch(start..last + 1, &touched)?;
+        Ok(stretch.and_then(|stretch| stretch.replay(window, alignment)))
     }
 
-    fn stretch(&self, revisions: Range<i64>) -> io::Result<Stretch> {
+    /// Returns `None` if the stretch does not fit in memory.
+    fn stretch(&self, revisions: Range<i64>, touched: &Touched<'_>) -> io::Result<Option<Stretch>> {
         let mut stretch = Stretch {
             revisions,
             before: BTreeMap::new(),
             survivors: Records::new(),
         };
+        let size = |kv: &KeyValue| ITEM_BYTES + kv.key.len();
+        let mut bytes = 0;
         self.each_record(|rev, kv| {
-            if rev.main < stretch.revisions.start {
-                stretch.before.insert(kv.key.clone(), (rev, kv));
-            } else if rev.main < stretch.revisions.end {
+            if rev.main >= stretch.revisions.end || !self.budget.fits(bytes) {
+                return;
+            }
+            if rev.main >= stretch.revisions.start {
+                bytes += size(&kv);
                 stretch.survivors.insert(rev, kv);
+                return;
+            }
+            bytes -= stretch
+                .before
+                .remove(&kv.key)
+                .map_or(0, |(_, old)| size(&old));
+            if touched.includes(&kv) && !is_tombstone(&kv) {
+                bytes += size(&kv);
+                stretch.before.insert(kv.key.clone(), (rev, kv));
             }
         })?;
-        Ok(stretch)
+        Ok(self.budget.fits(bytes).then_some(stretch))
     }
 
     /// Replaces the digests by the values. The log may lack that of a put which kept an older value.
     fn add_values(&self, recovered: &mut Recovered) -> io::Result<()> {
-        let records = recovered.records.values();
-        let mut values: HashMap<_, _> = records.map(|kv| (kv.value.clone(), None)).collect();
+        // Each digest has the number of its records, which are later encoded one by one.
+        let mut values = HashMap::<_, (usize, Option<Bytes>)>::new();
+        for kv in recovered.records.values() {
+            values.entry(kv.value.clone()).or_default().0 += 1;
+        }
+        let mut bytes = 0;
         (self.log)(self.base, &mut |entry| {
             for put in Write::in_entry(entry).iter().flat_map(Write::puts) {
-                if let Some(value) = values.get_mut(&digest(&put.value)) {
+                if let Some((count, value @ None)) = values.get_mut(&digest(&put.value))
+                    && self.budget.fits(bytes + *count * put.value.len())
+                {
+                    bytes += *count * put.value.len();
                     *value = Some(Bytes::copy_from_slice(&put.value));
                 }
             }
         })?;
         recovered.records.retain(|_, kv| {
-            if let Some(value) = &values[&kv.value] {
+            if let (_, Some(value)) = &values[&kv.value] {
                 kv.value = value.clone();
             } else if !is_tombstone(kv) {
                 recovered.doubtful.insert(quoted(&kv.key));

@@ -24,7 +24,7 @@ pub(super) type Records = BTreeMap<Rev, KeyValue>;
 /// What is known about a stretch of uncompacted revisions.
 pub(super) struct Stretch {
     pub revisions: Range<i64>,
-    /// The newest record of each key before the stretch.
+    /// The newest record before the stretch of each key that its writes touch.
     pub before: BTreeMap<Bytes, (Rev, KeyValue)>,
     pub survivors: Records,
 }

@@ -2,12 +2,14 @@
 //!
 //! To save memory, a recovery replaces each value by its [`digest`].
 
-use std::ops::RangeBounds;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, RangeBounds};
 
 use bytes::Bytes;
 use standby_core::{Entry, EntryKind};
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::budget::ITEM_BYTES;
 use crate::command::{self, Command};
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
@@ -70,6 +72,22 @@ impl Write {
             digest_request(request);
         }
         self
+    }
+
+    /// The keys that it may read or change, each as a key and a range end. A lease's keys are not among them.
+    pub fn ranges(&self) -> Vec<(&[u8], &[u8])> {
+        match self {
+            Self::Request(request) => ranges_of(request),
+            Self::RevokeLease(_) => Vec::new(),
+        }
+    }
+
+    /// The memory that it takes once it is digested.
+    pub fn bytes(&self) -> usize {
+        let ranges = self.ranges().into_iter();
+        ranges.fold(ITEM_BYTES, |bytes, (key, end)| {
+            bytes + ITEM_BYTES + key.len() + end.len()
+        })
     }
 
     /// The keys that it may change, for a report.
@@ -190,6 +208,68 @@ fn changes_of(request: &Request) -> Vec<&Request> {
             both.flat_map(changes_of).collect()
         }
         change => vec![change],
+    }
+}
+
+fn ranges_of(request: &Request) -> Vec<(&[u8], &[u8])> {
+    match request {
+        Request::RequestRange(range) => vec![(&range.key, &range.range_end)],
+        Request::RequestPut(put) => vec![(&put.key, &[])],
+        Request::RequestDeleteRange(delete) => vec![(&delete.key, &delete.range_end)],
+        Request::RequestTxn(txn) => {
+            let compared = txn
+                .compare
+                .iter()
+                .map(|compare| (&compare.key[..], &compare.range_end[..]));
+            let both = requests(&txn.success).chain(requests(&txn.failure));
+            compared.chain(both.flat_map(ranges_of)).collect()
+        }
+    }
+}
+
+/// The keys on which the outcome of some writes depends.
+#[derive(Default)]
+pub(super) struct Touched<'a> {
+    /// Ranges by their first key. Each ends after all earlier ones, so only the last that begins at or
+    /// before a key can cover it.
+    ranges: BTreeMap<&'a [u8], KeyRange<'a>>,
+    leases: BTreeSet<i64>,
+}
+
+impl<'a> Touched<'a> {
+    pub fn by(writes: impl Iterator<Item = &'a Write>) -> Self {
+        let mut touched = Self::default();
+        let mut ranges = Vec::new();
+        for write in writes {
+            ranges.extend(write.ranges());
+            if let Write::RevokeLease(id) = write {
+                touched.leases.insert(*id);
+            }
+        }
+        ranges.sort_unstable();
+        let mut furthest = None;
+        for (key, end) in ranges {
+            let range = KeyRange::new(key, end);
+            // This orders the ends: an open one is last, and an included key follows an excluded one.
+            let end = Some(match range.bounds().1 {
+                Bound::Excluded(end) => (false, end, false),
+                Bound::Included(end) => (false, end, true),
+                Bound::Unbounded => (true, key, true),
+            });
+            if end > furthest {
+                furthest = end;
+                touched.ranges.insert(key, range);
+            }
+        }
+        touched
+    }
+
+    pub fn includes(&self, kv: &KeyValue) -> bool {
+        let before = self
+            .ranges
+            .range::<[u8], _>((Bound::Unbounded, Bound::Included(&kv.key[..])))
+            .next_back();
+        self.leases.contains(&kv.lease) || before.is_some_and(|(_, range)| covers(*range, &kv.key))
     }
 }
 

@@ -8,7 +8,7 @@
 mod journal;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::Path;
 
@@ -38,7 +38,7 @@ pub enum AfterBreak {
     Keep,
 }
 
-/// See `FjallEngine::peek`. Unlike a salvage, this keeps no journal in memory.
+/// See `FjallEngine::peek`.
 pub(in crate::engine) fn peek(
     database: &Path,
     key: &[u8],
@@ -61,18 +61,21 @@ pub(in crate::engine) fn peek(
 pub(in crate::engine) fn journaled_together(
     database: &Path,
     keys: [&[u8]; 2],
-) -> io::Result<Vec<(Bytes, Bytes)>> {
-    let changes = Journals::read(database)?.changes;
-    let batches = changes.chunk_by(|one, next| one.item.key.seqno == next.item.key.seqno);
-    let values = batches.filter_map(|batch| {
+    count: usize,
+) -> io::Result<VecDeque<(Bytes, Bytes)>> {
+    let mut values = VecDeque::new();
+    Journals::read(database, |batch| {
         let [first, second] = keys.map(|key| {
             let mut hot = batch.iter().filter(|change| change.keyspace == HOT);
             let change = hot.rfind(|change| change.item.key.user_key[..] == *key)?;
-            Some(bytes_of(&change.item.value))
+            Some(Bytes::copy_from_slice(&change.item.value))
         });
-        first.zip(second)
-    });
-    Ok(values.collect())
+        values.extend(first.zip(second));
+        if values.len() > count {
+            values.pop_front();
+        }
+    })?;
+    Ok(values)
 }
 
 /// The readable contents of a store.
@@ -90,7 +93,7 @@ pub(in crate::engine) struct SalvagedStore {
 }
 
 impl SalvagedStore {
-    /// Reads fjall's files in `database`, and changes none. Keeps the journals in memory.
+    /// Reads fjall's files in `database`, and changes none. Keeps the unflushed changes in memory.
     pub fn read(
         database: &Path,
         hot_keys_from: &'static [u8],
@@ -99,7 +102,7 @@ impl SalvagedStore {
         let first_hot_key = Bytes::from_static(hot_keys_from);
         let main = Tables::survey(database, MAIN, &Bytes::new(), Some(&first_hot_key))?;
         let hot = Tables::survey(database, HOT, &first_hot_key, None)?;
-        let mut journals = Journals::read(database)?;
+        let mut journals = Journals::read(database, drop)?;
         let is_damaged = main.is_damaged
             || hot.is_damaged
             || !journals.breaks.is_empty()
@@ -129,9 +132,9 @@ impl SalvagedStore {
 
         let mut journaled = BTreeMap::new();
         let mut undo_records = BTreeMap::new();
-        for Change { keyspace, item } in journals.changes {
+        let mut replay = |Change { keyspace, item }| {
             if drop_from.is_some_and(|seqno| item.key.seqno >= seqno) {
-                break;
+                return;
             }
             let tables = if keyspace == MAIN { &main } else { &hot };
             let is_flushed = item.key.seqno < tables.end;
@@ -146,7 +149,8 @@ impl SalvagedStore {
             } else if !is_flushed || !tables.gaps.is_empty() {
                 journaled.insert(key, item);
             }
-        }
+        };
+        Journals::read(database, |batch| batch.into_iter().for_each(&mut replay))?;
         // An undo record that is still in force overrides every other value of its key.
         for (key, mut item) in undo_records {
             item.key.seqno = SeqNo::MAX;

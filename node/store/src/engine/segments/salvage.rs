@@ -6,14 +6,15 @@
 //! footer gives them. If the list itself is in doubt, every file is read, and deleted records may come
 //! back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
 use super::file::{DIRECTORY, ids_in, path_of};
-use super::format::{self, LIST_KEY, Listed};
+use super::format::{self, LIST_KEY, Listed, put_varint, take_varint};
 use super::index::{Entry, Index};
 use super::key::{Key, key_bytes};
 use crate::engine::damage::{Gap, read_at, read_file};
@@ -24,16 +25,61 @@ use crate::engine::interface::Pair;
 const NEIGHBOR_SHIFT: u32 = 88;
 
 /// An intact record.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Record {
+    key: Key,
     segment_id: u64,
-    entry: Entry,
+    offset: u64,
+    bytes: usize,
+}
+
+/// Some records of one segment, in ascending order. They are delta-encoded at about eight bytes each,
+/// because a node holds an old version in less memory than a [`Record`] takes.
+struct Run {
+    segment_id: u64,
+    encoded: Box<[u8]>,
+}
+
+impl Run {
+    fn of<'a>(segment_id: u64, entries: impl IntoIterator<Item = &'a Entry>) -> Self {
+        let mut encoded = Vec::new();
+        let (mut key, mut end) = (0, 0);
+        for entry in entries {
+            put_varint(&mut encoded, entry.key - key);
+            put_varint(&mut encoded, (entry.offset - end).into());
+            put_varint(&mut encoded, entry.bytes() as u128);
+            (key, end) = (entry.key, entry.end());
+        }
+        let encoded = encoded.into();
+        Self {
+            segment_id,
+            encoded,
+        }
+    }
+
+    fn records(&self) -> impl Iterator<Item = Record> {
+        let mut rest = &self.encoded[..];
+        let mut last = Record::default();
+        std::iter::from_fn(move || {
+            let end = last.offset + last.bytes as u64;
+            last = Record {
+                key: last.key + take_varint(&mut rest)?,
+                segment_id: self.segment_id,
+                offset: end + u64::try_from(take_varint(&mut rest)?).ok()?,
+                bytes: take_varint(&mut rest)?.try_into().ok()?,
+            };
+            Some(last)
+        })
+    }
 }
 
 /// The readable records of a database of segments.
 pub(in crate::engine) struct SalvagedSegments {
     dir: PathBuf,
-    /// The records that may be live, in ascending order.
-    records: Vec<Record>,
+    /// The records that may be live.
+    runs: Vec<Run>,
+    /// The files that have more than the list says, each with the offset at which that begins.
+    pub leftovers: Vec<(PathBuf, u64)>,
     pub gaps: Vec<Gap>,
     /// Whether any file is damaged, even if nothing is lost.
     pub is_damaged: bool,
@@ -69,7 +115,8 @@ impl SalvagedSegments {
         };
         let mut salvaged = Self {
             dir,
-            records: Vec::new(),
+            runs: Vec::new(),
+            leftovers: Vec::new(),
             gaps: Vec::new(),
             is_damaged: is_list_doubtful || found.is_none(),
             lacks_file: false,
@@ -90,8 +137,9 @@ impl SalvagedSegments {
             salvaged.read_listed(*id, listed, is_list_doubtful)?;
         }
         salvaged.lacks_file = !missing.is_empty();
-        if is_list_doubtful || salvaged.lacks_file {
-            for id in found.into_iter().filter(|id| !listed.contains_key(id)) {
+        for id in found.into_iter().filter(|id| !listed.contains_key(id)) {
+            salvaged.leftovers.push((path_of(&salvaged.dir, id), 0));
+            if is_list_doubtful || salvaged.lacks_file {
                 let bytes = read_file(&path_of(&salvaged.dir, id))?;
                 let mut records = intact_records(id, &bytes, None);
                 // If the list is older than the files, a collection has moved a missing segment's records.
@@ -103,17 +151,11 @@ impl SalvagedSegments {
                 salvaged.add(id, &records);
             }
         }
-        // A record exists twice from its collection until the old segment is removed.
-        salvaged.records.sort_by_key(|record| record.entry.key);
-        salvaged.records.dedup_by_key(|record| record.entry.key);
         Ok(salvaged)
     }
 
     fn add<'a>(&mut self, segment_id: u64, entries: impl IntoIterator<Item = &'a Entry>) {
-        let records = entries
-            .into_iter()
-            .map(|&entry| Record { segment_id, entry });
-        self.records.extend(records);
+        self.runs.push(Run::of(segment_id, entries));
     }
 
     /// Adds the records of a listed segment that may be live. If the listing `may_be_outdated`, that
@@ -124,6 +166,9 @@ impl SalvagedSegments {
         let records = intact_records(id, &bytes, Some(listed.first));
         let listed_count = records.partition_point(|entry| entry.end() <= listed.records_bytes);
         let (records, unlisted) = records.split_at(listed_count);
+        if !unlisted.is_empty() {
+            self.leftovers.push((path.clone(), listed.records_bytes));
+        }
         let footer = footer_blocks(id, &bytes, listed);
         self.is_damaged |= footer.contains(&None);
 
@@ -159,12 +204,28 @@ impl SalvagedSegments {
         Ok(())
     }
 
+    /// Merges the runs in the order of their keys.
+    fn records(&self) -> impl Iterator<Item = Record> {
+        let mut runs: Vec<_> = self.runs.iter().map(Run::records).collect();
+        let mut next_of = move |at: usize| runs[at].next().map(Reverse).zip(Some(at));
+        let mut heads: BinaryHeap<_> = (0..self.runs.len()).filter_map(&mut next_of).collect();
+        let merged = std::iter::from_fn(move || {
+            let (Reverse(record), at) = heads.pop()?;
+            heads.extend(next_of(at));
+            Some(record)
+        });
+        // A record exists twice from its collection until the old segment is removed.
+        let mut previous = None;
+        merged.filter(move |record| previous.replace(record.key) != Some(record.key))
+    }
+
     /// Reads the records' values, in the order of their keys.
     pub fn pairs(&self) -> impl Iterator<Item = io::Result<Pair>> {
-        self.records.iter().map(|&Record { segment_id, entry }| {
-            let path = path_of(&self.dir, segment_id);
-            let bytes = read_at(&path, entry.offset, entry.bytes())?;
-            let Some((key, value)) = format::record((segment_id, entry.offset), &bytes) else {
+        self.records().map(|record| {
+            let path = path_of(&self.dir, record.segment_id);
+            let bytes = read_at(&path, record.offset, record.bytes)?;
+            let address = (record.segment_id, record.offset);
+            let Some((key, value)) = format::record(address, &bytes) else {
                 let problem =
                     "returns different data for each read; copy the volume to another disk";
                 return Err(io::Error::other(format!("{} {problem}", path.display())));

@@ -49,7 +49,7 @@ impl Directory {
         let directory = Self {
             records: root.join("records"),
             stages: root.join("stages"),
-            blobs: blob_dir.map_or_else(|| root.join("blobs"), Path::to_owned),
+            blobs: Self::blobs_path(root, blob_dir),
             external_blobs: blob_dir.is_some(),
             flattened: RwLock::new(false),
             linking: Mutex::new(()),
@@ -70,6 +70,11 @@ impl Directory {
             directory.free_inodes()?;
         }
         Ok(directory)
+    }
+
+    /// The directory in which [`Directory::open`] keeps the blobs.
+    pub fn blobs_path(root: &Path, blob_dir: Option<&Path>) -> PathBuf {
+        blob_dir.map_or_else(|| root.join("blobs"), Path::to_owned)
     }
 
     /// Frees inodes if hardly any are left. Clients may depend on the layout of external blobs.

@@ -1,6 +1,7 @@
 //! Derives the index from the record files.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -20,7 +21,12 @@ pub(super) struct Records {
     pub next_oid: Oid,
     /// What is lost with the damaged parts of the files.
     pub losses: Vec<String>,
-    /// The objects whose newest revision lacks its blob, with that revision.
+    /// Those parts, by file.
+    pub skipped: Vec<(u32, Range<u64>)>,
+    /// Whether any blob was found. Otherwise the blob directory may be the wrong one, so a missing blob
+    /// is no evidence of a pack.
+    has_blobs: bool,
+    /// The objects whose newest revision lacks its blob although others exist, with that revision.
     pub missing_blobs: BTreeMap<Oid, Tid>,
     /// The last transaction in which any revision lacks its blob.
     pub last_without_blob: Tid,
@@ -44,6 +50,7 @@ impl Records {
             // Whether earlier files have all of this file's transactions so far, as after a rewrite.
             let mut is_copy = true;
             let mut losses = Vec::new();
+            let mut skipped = Vec::new();
             loop {
                 // Whatever follows the last wanted transaction was never synced, so it may be torn.
                 let last = info.map_or(records.last, |info| info.last);
@@ -67,6 +74,7 @@ impl Records {
                         if let Some(info) = &mut info {
                             info.len = bytes.end;
                         }
+                        skipped.push((id, bytes));
                         continue;
                     }
                     Err(error) => {
@@ -96,8 +104,12 @@ impl Records {
             if let Some(info) = info.filter(|_| !is_copy) {
                 records.last = records.last.max(info.last);
                 records.files.push((id, info));
+                records.skipped.append(&mut skipped);
                 records.losses.append(&mut losses);
             }
+        }
+        if !records.has_blobs {
+            records.missing_blobs.clear();
         }
         Ok(records)
     }
@@ -111,6 +123,7 @@ impl Records {
             self.last_without_blob = self.last_without_blob.max(record.tid);
             self.missing_blobs.insert(record.oid, record.tid);
         } else {
+            self.has_blobs |= record.blob.is_some();
             self.missing_blobs.remove(&record.oid);
         }
     }
@@ -133,7 +146,7 @@ impl Records {
                 if let Frame::Record(record) = &found.frame {
                     part = Part::revision(record.oid, tid);
                     // A pack deletes a dead revision's blob long before its record.
-                    let is_dead = tid <= packed && lacks_blob(files, record);
+                    let is_dead = self.has_blobs && tid <= packed && lacks_blob(files, record);
                     if !is_dead {
                         let revision = Revision::of(record, id, offset, found.len);
                         changes.put_revision(record.oid, &revision);

@@ -18,6 +18,7 @@ struct Logged {
     machine: Machine,
     log: Vec<Entry>,
     checkpoints: BTreeMap<Index, i64>,
+    memory_limit: Option<u64>,
 }
 
 impl Logged {
@@ -37,6 +38,7 @@ impl Logged {
             machine,
             log,
             checkpoints,
+            memory_limit: None,
         }
     }
 
@@ -77,6 +79,7 @@ impl Logged {
             checkpoints: self.checkpoints.clone(),
             applied: self.machine.state.applied(),
             head: self.machine.state.head,
+            budget: Budget::within(self.memory_limit),
         };
         sources.recover(std::slice::from_ref(gap)).unwrap()
     }
@@ -267,6 +270,9 @@ fn generated_gaps_get_only_records_that_were_written() {
         let written = Logged::of(uncompacted.cloned()).records();
         let mut logged = Logged::of(commands);
         logged.log.drain(..rng.random_range(0..4) * 13);
+        logged.memory_limit = rng
+            .random_bool(0.3)
+            .then(|| rng.random_range(1_000..200_000));
         let stored = Vec::from_iter(logged.records());
         for lost in stored.chunks(rng.random_range(1..5)) {
             let recovered = logged.recover(&(lost[0].0..=lost[lost.len() - 1].0));
@@ -305,4 +311,34 @@ fn compacted_gap_brings_back_live_keys_and_no_deleted_ones() {
     assert!(!recovered.is_exact);
     let pairs = recovered.records.into_values().map(|kv| (kv.key, kv.value));
     assert_eq!(pairs.collect::<Vec<_>>(), [(bytes("live"), bytes("new"))]);
+}
+
+#[test]
+fn replay_holds_only_the_keys_that_its_writes_touch() {
+    let recover = |lost: Command| {
+        let keys = (0..500).map(|number| put(&format!("k{number:03}"), "v").into());
+        let mut logged = Logged::of(keys.chain([put("a", "1").into(), lost, put("b", "2").into()]));
+        // This is enough for about a fifth of the keys.
+        logged.memory_limit = Some(150_000);
+        logged.recover(&revisions(503, 503))
+    };
+    let few = recover(delete("k100", "k110").into());
+    assert!(few.is_exact && few.records.len() == 10);
+    let all = recover(delete("k", "l").into());
+    assert!(!all.is_exact && all.records.is_empty());
+    assert_eq!(
+        all.doubtful,
+        [r#"the keys from "k" to "l""#.to_owned()].into()
+    );
+}
+
+#[test]
+fn values_that_do_not_fit_are_named() {
+    let large = |key: &str| put(key, &key.repeat(10_000)).into();
+    let mut logged = Logged::of(["a", "b", "c", "d"].map(large));
+    assert!(logged.recover(&revisions(3, 4)).is_exact);
+    logged.memory_limit = Some(90_000);
+    let recovered = logged.recover(&revisions(3, 4));
+    assert!(!recovered.is_exact && recovered.records.len() == 1);
+    assert_eq!(recovered.doubtful, [quoted(b"c")].into());
 }

@@ -36,8 +36,6 @@ pub(super) struct Break {
 
 #[derive(Default)]
 pub(super) struct Journals {
-    /// The changes of the intact batches, in the order in which they were written.
-    pub changes: Vec<Change>,
     pub breaks: Vec<Break>,
     /// Whether the sequence number of an otherwise intact batch is damaged.
     pub is_misnumbered: bool,
@@ -46,7 +44,8 @@ pub(super) struct Journals {
 }
 
 impl Journals {
-    pub fn read(database: &Path) -> io::Result<Self> {
+    /// Passes the changes of each intact batch to `visit`, in the order in which they were written.
+    pub fn read(database: &Path, mut visit: impl FnMut(Vec<Change>)) -> io::Result<Self> {
         let files = numbered(database, JOURNAL)?;
         let lengths = numbered(database, LENGTH_LINK)?;
         let mark = Mark::read(database)?;
@@ -62,7 +61,7 @@ impl Journals {
             let mut rest = &bytes[..used.map_or(0, |last| last + 1)];
             while !rest.is_empty() {
                 if let Some((batch, after)) = parse_batch(rest) {
-                    journals.add(batch);
+                    visit(journals.number(batch));
                     rest = after;
                 } else if is_active && is_synced(journals.end) {
                     // Everything that was synced has been read, so this is a torn tail.
@@ -104,7 +103,8 @@ impl Journals {
         }
     }
 
-    fn add(&mut self, batch: Batch) {
+    /// Gives a batch's changes their sequence number.
+    fn number(&mut self, mut batch: Batch) -> Vec<Change> {
         // No checksum covers the sequence number, so the order in the file overrules it.
         let is_in_order = (self.end..SEQNO_END).contains(&batch.seqno);
         let seqno = if is_in_order { batch.seqno } else { self.end };
@@ -113,10 +113,10 @@ impl Journals {
             open.seqnos.end = seqno;
         }
         self.end = seqno + 1;
-        for mut change in batch.changes {
+        for change in &mut batch.changes {
             change.item.key.seqno = seqno;
-            self.changes.push(change);
         }
+        batch.changes
     }
 }
 
