@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use standby_interface::{ReplicationError, ReserveUse};
 
 use super::Shared;
-use crate::disk_watch::reserve_bytes;
+use crate::disk_watch::{refresh_free_space, reserve_bytes};
 use crate::limits::DISK_FLOOR_BYTES;
 
 /// Rejects an oversized command early, because the log rejecting it would be fatal.
@@ -46,16 +46,16 @@ pub(super) fn check_reserve(
     planned_bytes: u64,
     reserve: ReserveUse,
 ) -> Result<(), ReplicationError> {
-    let refusal = check_disk_space(shared, Some(planned_bytes));
-    let Err(ReplicationError::DiskFull {
-        free_bytes,
-        needed_bytes,
-    }) = refusal
+    let Err(ReplicationError::DiskFull { needed_bytes, .. }) =
+        check_disk_space(shared, Some(planned_bytes))
     else {
-        return refusal;
+        return Ok(());
     };
+    // A pack may have freed space since the last poll, and its ration is a part of what is free now.
+    refresh_free_space(shared);
+    let free_bytes = shared.disk.free_bytes.load(Ordering::Relaxed);
     let needed_bytes = match reserve {
-        ReserveUse::None => return refusal,
+        ReserveUse::None => needed_bytes,
         ReserveUse::HalfOf(bytes) => bytes
             .clamp(DISK_FLOOR_BYTES, needed_bytes)
             .midpoint(DISK_FLOOR_BYTES),

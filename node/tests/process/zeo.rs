@@ -1,6 +1,7 @@
 //! Behavior that only ZEO nodes have.
 
 pub mod client;
+mod full_volume;
 pub mod inodes;
 mod large_record;
 mod ports;

@@ -239,7 +239,9 @@ impl Connection {
         }
         let fitting = usize::try_from(self.shared.memory.shares.stored_record_max());
         let bytes_max = fitting.unwrap_or(usize::MAX).min(MESSAGE_BYTES_MAX);
-        self.refuse_record_above(bytes_max);
+        if !self.refuse_record_above(bytes_max) {
+            return Ok(None);
+        }
         self.link.next_message(bytes_max)
     }
 

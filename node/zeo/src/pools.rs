@@ -93,6 +93,11 @@ impl Pools {
         }
     }
 
+    /// Waits until no large request is in memory, for work that may read records of any size.
+    pub(crate) async fn take_for_large_records(&self) -> Share {
+        self.large_requests.take(usize::MAX).await
+    }
+
     /// The approximate size of a history or undo log reply.
     pub(crate) fn listing_bytes_max(&self) -> usize {
         if !self.shares.is_limited {

@@ -6,7 +6,7 @@
 //!
 //! - Commits without blobs may use half of it. Each pack that a client requests releases half of what
 //!   is then left, so a writer that goes on cannot take the administrator's way out.
-//! - A connection must leave as much of that ration as it has taken, so it cannot lock the others out.
+//! - A connection must leave as much of that ration as it has committed, so it cannot lock the others out.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,6 +19,7 @@ use standby_core::texts::DISK_TOO_FULL;
 use standby_core::texts::zeo::OUT_OF_INODES;
 use standby_interface::{Limit, ReplicationError, ReserveUse, Writer};
 use standby_store::disk::{Inodes, disk_space};
+use standby_store::volume::Volume;
 use standby_zeo_protocol::Exception;
 
 use crate::commit::{ClientId, Transaction};
@@ -106,22 +107,19 @@ struct Ration {
 }
 
 impl Ration {
-    /// Takes `bytes` for a commit. They are a part of `open_bytes`, which all open claims need.
-    fn take(
-        &mut self,
+    /// Checks that a commit of `payer` fits. It is a part of `open_bytes`, which all open claims need.
+    fn check(
+        &self,
         writer: &dyn Writer,
         payer: ClientId,
-        bytes: u64,
         open_bytes: u64,
     ) -> Result<(), ReplicationError> {
-        let taken = self.taken_bytes.entry(payer).or_default();
+        let taken = self.taken_bytes.get(&payer).copied().unwrap_or(0);
         let reserve = ReserveUse::HalfOf(self.free_bytes.unwrap_or(u64::MAX));
-        let mut reserved = writer.reserve(open_bytes + *taken, reserve);
-        match &mut reserved {
-            Ok(()) => *taken += bytes,
-            // The error says how much this connection must leave.
-            Err(ReplicationError::DiskFull { needed_bytes, .. }) => *needed_bytes += *taken,
-            Err(_) => {}
+        let mut reserved = writer.reserve(open_bytes + taken, reserve);
+        // The error says how much this connection must leave.
+        if let Err(ReplicationError::DiskFull { needed_bytes, .. }) = &mut reserved {
+            *needed_bytes += taken;
         }
         reserved
     }
@@ -129,6 +127,15 @@ impl Ration {
 
 /// Space that is promised to a command. Drop it once the command is submitted.
 pub(crate) struct Claim(Arc<Mutex<Ledger>>, Need);
+
+impl Claim {
+    /// Charges a submitted commit to its connection, if it uses the ration. A vote alone stores nothing.
+    pub(crate) fn charge(self) {
+        if let Some(payer) = self.1.payer {
+            *self.0.lock().ration.taken_bytes.entry(payer).or_default() += self.1.bytes;
+        }
+    }
+}
 
 impl Drop for Claim {
     fn drop(&mut self) {
@@ -200,7 +207,7 @@ impl Space {
     fn try_claim(
         &self,
         writer: &dyn Writer,
-        need: Need,
+        mut need: Need,
         flushed: bool,
     ) -> Result<Option<Claim>, Failure> {
         let mut ledger = self.ledger.lock();
@@ -218,9 +225,12 @@ impl Space {
         let open_bytes = open.bytes + open.inodes * BLOCK_BYTES + copies;
         let mut reserved = writer.reserve(open_bytes, need.reserve);
         match (&reserved, need.payer) {
-            (Ok(()), Some(_)) => ledger.ration = Ration::default(),
+            (Ok(()), Some(_)) => {
+                ledger.ration = Ration::default();
+                need.payer = None;
+            }
             (Err(ReplicationError::DiskFull { .. }), Some(payer)) if flushed => {
-                reserved = ledger.ration.take(writer, payer, need.bytes, open_bytes);
+                reserved = ledger.ration.check(writer, payer, open_bytes);
             }
             _ => {}
         }
@@ -234,7 +244,9 @@ impl Space {
                     check_inodes(space.inodes, open.inodes, "the volume")?;
                 }
                 let remedy = "enlarge the volume, or pack, delete content and pack again";
-                return Err(transaction_error(format!("{error}; {remedy}")).into());
+                let kept = self.state_dir.parent().and_then(Volume::describe_kept);
+                let kept = kept.map_or(String::new(), |kept| format!("; {kept}"));
+                return Err(transaction_error(format!("{error}; {remedy}{kept}")).into());
             }
             Err(error) => return Err(error.into()),
         }

@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use standby_zeo_protocol::{Oid, Tid, Value};
+use standby_zeo_transfer::{Client, ClientError};
 use tokio::process::Child;
 
 use super::client::Zeo;
@@ -91,6 +92,8 @@ async fn a_record_above_a_lowered_limit_fails_by_name_and_is_never_in_memory() {
     let stores = [(Oid(2), Tid::ZERO, &large[..]), (Oid(1), before, b"lost")];
     let refusal = client.commit(&stores).await.unwrap_err().to_string();
     assert!(refusal.contains("raise the memory limit"), "{refusal}");
+    let name = format!("object {} of class app.Page", Oid(2));
+    assert!(refusal.contains(&name), "{refusal}");
     assert_eq!(client.load(Oid(1)).await.unwrap().unwrap().data, SMALL);
 
     // A pack removes a replaced revision without reading it.
@@ -100,4 +103,48 @@ async fn a_record_above_a_lowered_limit_fails_by_name_and_is_never_in_memory() {
         assert!(output.status.success(), "{output:?}");
     }
     assert!(peak_bytes(&node) < idle_bytes + large.len() / 2);
+}
+
+/// Undoes the transactions at these places of the undo log, which begins with the newest, in one commit.
+async fn undo(client: &mut Client, places: &[usize]) -> Result<Tid, ClientError> {
+    let log = client.call("undoLog", (0_u32, 20_u32)).await?;
+    let id = client.begin();
+    for place in places {
+        let entry = &log.as_slice().expect("a list")[*place];
+        client.one_way("undoa", (entry.get("id").expect("an ID"), id));
+    }
+    client.call("vote", (id,)).await?;
+    client.finish(id).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undo_of_the_largest_record_fits_the_limit_and_that_of_a_larger_one_fails_by_name() {
+    const LIMIT_BYTES: usize = 256 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    let record = |byte| [SMALL, &vec![byte; 60 << 20]].concat();
+    let (node, address) = start(&data, &[LISTEN, "--memory-limit=256Mi"]).await;
+    let Zeo(mut client) = Zeo::connect_to(&address).await.unwrap();
+    let mut serial = Tid::ZERO;
+    for byte in 1..=3 {
+        let stores = [(Oid::ROOT, serial, &record(byte)[..])];
+        serial = client.commit(&stores).await.unwrap();
+    }
+    terminate(node).await;
+
+    let (node, address) = start(&data, &[LISTEN, "--memory-limit=200Mi"]).await;
+    let Zeo(mut client) = Zeo::connect_to(&address).await.unwrap();
+    assert_names_the_record(&undo(&mut client, &[0]).await.unwrap_err().to_string());
+    terminate(node).await;
+
+    let (node, address) = start(&data, &[LISTEN, "--memory-limit=256Mi"]).await;
+    let Zeo(mut client) = Zeo::connect_to(&address).await.unwrap();
+    // The undone state is compared with the transaction's own change, and then with a later revision.
+    undo(&mut client, &[0, 1]).await.unwrap();
+    undo(&mut client, &[0]).await.unwrap();
+    undo(&mut client, &[2]).await.unwrap();
+    let peak_bytes = peak_bytes(&node);
+    eprintln!("the undos took {} MiB", peak_bytes >> 20);
+    assert!(peak_bytes < LIMIT_BYTES, "{peak_bytes}");
+    assert!(client.load(Oid::ROOT).await.unwrap().unwrap().data == record(2));
 }

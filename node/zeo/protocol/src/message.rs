@@ -3,8 +3,8 @@
 use bytes::{Bytes, BytesMut};
 
 use crate::limits::{DEPTH_MAX, ELEMENTS_MAX, SERVER_ELEMENTS_MAX};
-use crate::pickle::Loader;
-use crate::{DecodeError, Encode, Encoding, Value, frame, msgpack};
+use crate::pickle::{self, Loader};
+use crate::{DecodeError, Encode, Encoding, Oid, Value, frame, msgpack};
 
 const REPLY: &str = ".reply";
 const ERROR_FLAG: i64 = 2;
@@ -99,6 +99,16 @@ impl Decoder {
             Encoding::Pickle | Encoding::Python2 => self.loader.load(document),
             Encoding::Msgpack => msgpack::load(document, self.elements_max),
         }
+    }
+
+    /// Finds the object and the start of its record in the first bytes of a call that stores a large one.
+    /// Such a call has the object's ID, a serial and the record as its first arguments.
+    pub fn peek_record<'a>(&self, start: &'a [u8]) -> Option<(Oid, &'a [u8])> {
+        let (oid, record) = match self.encoding {
+            Encoding::Pickle | Encoding::Python2 => pickle::peek_record(start)?,
+            Encoding::Msgpack => msgpack::peek_record(start)?,
+        };
+        Some((Oid(u64::from_be_bytes(oid)), record))
     }
 
     /// Decodes a message that [`frame::split`] returned.

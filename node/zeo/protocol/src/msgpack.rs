@@ -24,6 +24,29 @@ pub(crate) fn load(data: &Bytes, elements_max: usize) -> Result<Value, DecodeErr
     Ok(value)
 }
 
+/// See `Decoder::peek_record`.
+pub(crate) fn peek_record(start: &[u8]) -> Option<([u8; 8], &[u8])> {
+    let data = Bytes::copy_from_slice(start);
+    let mut reader = Reader {
+        data: &data,
+        input: Input::new(&data),
+        elements: 1,
+        elements_max: data.len(),
+    };
+    // The message and its arguments are both arrays with a header of one byte.
+    let mut leading_items = |count| -> Option<Vec<Value>> {
+        reader.input.byte().ok()?;
+        (0..count).map(|_| reader.value(1).ok()).collect()
+    };
+    leading_items(3)?;
+    let [Value::Bytes(oid) | Value::Str(oid), _serial] = &leading_items(2)?[..] else {
+        return None;
+    };
+    let marker = Marker::from_u8(reader.input.byte().ok()?);
+    reader.length(marker).ok()?;
+    Some((oid[..].try_into().ok()?, &start[reader.input.offset()..]))
+}
+
 struct Reader<'a> {
     data: &'a Bytes,
     input: Input<'a>,

@@ -46,6 +46,12 @@ pub fn class_name(data: &[u8]) -> Option<String> {
     ))
 }
 
+/// Names an object for an error, with its class if the start of its record shows that.
+pub fn describe(oid: Oid, data: &[u8]) -> String {
+    let class = class_name(data).map_or(String::new(), |class| format!(" of class {class}"));
+    format!("object {oid}{class}")
+}
+
 /// Whether the record is a `ZODB.blob.Blob`, whose content is in a file of its own.
 pub fn is_blob(data: &[u8]) -> bool {
     inflate(data, CLASS_BYTES_MAX)

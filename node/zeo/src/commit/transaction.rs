@@ -456,7 +456,8 @@ fn record_size(oid: Oid, data: &[u8]) -> Result<u32, Refusal> {
     size.filter(|_| data.len() <= RECORD_BYTES_MAX)
         .ok_or_else(|| {
             Refusal::Invalid(format!(
-                "object {oid} has {} bytes, but the limit is {RECORD_BYTES_MAX}; use a blob",
+                "{} has {} bytes, but the limit is {RECORD_BYTES_MAX}; use a blob",
+                record::describe(oid, data),
                 data.len()
             ))
         })

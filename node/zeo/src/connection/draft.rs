@@ -50,6 +50,21 @@ impl NewData {
         let staged = reader.read_stage(self.stage, self.staged.start, size)?;
         Ok([staged, self.buffered.clone()].concat().into())
     }
+
+    /// Compares the data with `other` piece by piece. This may block on the disk.
+    pub(super) fn equals(&self, reader: &Reader, other: &[u8]) -> Outcome<bool> {
+        let staged = other.strip_suffix(&self.buffered[..]);
+        let Some(staged) = staged.filter(|_| other.len() == self.size()) else {
+            return Ok(false);
+        };
+        let offsets = self.staged.clone().step_by(PIECE_BYTES);
+        for (offset, piece) in offsets.zip(staged.chunks(PIECE_BYTES)) {
+            if reader.read_stage(self.stage, offset, piece.len())? != piece {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// Dropping a draft drops its stages.
@@ -72,7 +87,7 @@ pub(super) struct Draft {
     flushed: u64,
     /// The size of the uploaded blobs.
     blob_bytes: u64,
-    claim: Option<Claim>,
+    pub(super) claim: Option<Claim>,
     memory: Arc<Pools>,
     /// The reservation for buffering full pieces.
     buffers: Share,

@@ -6,7 +6,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures::future::{BoxFuture, OptionFuture};
 use standby_interface::budget::Turn;
 use standby_interface::{Limit, Stream};
-use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame};
+use standby_zeo_protocol::{Decoder, Encode, Encoding, Exception, Message, Value, frame, record};
 use standby_zeo_store::Committed;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout_at};
@@ -119,6 +119,15 @@ impl Link {
     pub(super) fn next_size(&self) -> usize {
         let prefix = self.input.first_chunk();
         prefix.map_or(0, |prefix| u32::from_be_bytes(*prefix) as usize)
+    }
+
+    /// Names the record in the next message, which must be large. `None` until enough of it has arrived.
+    pub(super) fn name_next_record(&self) -> Option<String> {
+        let start = self.input.get(size_of::<u32>()..UNRESERVED_BYTES)?;
+        let found = self.decoder.peek_record(start);
+        Some(found.map_or("a record".to_owned(), |(oid, data)| {
+            record::describe(oid, data)
+        }))
     }
 
     /// Discards the next message as it arrives. Its length must have arrived.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid, Value, record};
-use standby_zeo_store::{Change, Reader, Record, Records};
+use standby_zeo_store::{Change, Reader, Record, Records, Revision};
 
 use super::draft::Draft;
 use super::pending_undo::{Deferred, PENDING_SERIAL, failure};
@@ -17,42 +17,48 @@ use super::{Connection, Outcome};
 use crate::commit::{Conflict, Refusal};
 use crate::limits::{BATCH_BYTES, BATCH_ITEMS, CONFLICT_BYTES_MAX, CONFLICTS_MAX};
 use crate::shared::Shared;
+use crate::shares::ZeoShares;
 
 /// The revisions that decide how one record is undone.
 struct Step {
     undone: Record,
     previous: Option<Record>,
-    newest: Record,
+    newest: Revision,
+    /// Whether the newest revision has the undone state.
+    is_unchanged: bool,
 }
 
 impl Step {
-    fn load(reader: &Reader, undone: Record) -> Outcome<Self> {
+    /// Holds at most one record besides `undone`, and refuses one that does not fit beside it.
+    fn load(reader: &Reader, shares: &ZeoShares, undone: Record) -> Outcome<Self> {
         let oid = undone.oid;
-        let as_of = |tid| -> Outcome<Option<Record>> {
-            let revision = reader.revision(oid, tid)?;
-            Ok(revision
-                .map(|found| reader.record(oid, found.tid))
-                .transpose()?
-                .flatten())
+        let undone_bytes = undone.data.as_ref().map_or(0, Bytes::len) as u64;
+        let left_bytes = shares.copied_record_max().saturating_sub(undone_bytes);
+        let read = |revision: Revision| -> Outcome<Option<Record>> {
+            revision.check_size(oid, left_bytes.min(shares.stored_record_max()))?;
+            Ok(reader.record(oid, revision.tid)?)
         };
-        let previous = as_of(undone.tid.previous())?;
-        let newest = as_of(Tid::MAX)?;
+        let packed = || Refusal::Packed(undone.tid);
+        let newest = reader.revision(oid, Tid::MAX)?.ok_or_else(packed)?;
+        let is_unchanged = newest.tid == undone.tid
+            || (u64::from(newest.size) == undone_bytes
+                && read(newest)?.ok_or_else(packed)?.data == undone.data);
+        let previous = reader.revision(oid, undone.tid.previous())?;
+        let previous = previous.map(read).transpose()?.flatten();
         // After a pack, a missing previous revision would look like the object's creation.
-        let newest = newest.filter(|_| reader.info().packed < undone.tid);
-        let newest = newest.ok_or(Refusal::Packed(undone.tid))?;
+        if reader.info().packed >= undone.tid {
+            return Err(packed().into());
+        }
         Ok(Self {
             undone,
             previous,
             newest,
+            is_unchanged,
         })
     }
 
     fn bytes(&self) -> usize {
-        let records = [
-            Some(&self.undone),
-            self.previous.as_ref(),
-            Some(&self.newest),
-        ];
+        let records = [Some(&self.undone), self.previous.as_ref()];
         records
             .into_iter()
             .filter_map(|record| record?.data.as_ref())
@@ -79,12 +85,15 @@ impl Connection {
         let requested = mem::take(&mut undo.requested);
         let deferred = mem::take(&mut undo.deferred);
         let shared = Arc::clone(&self.shared);
+        let shares = shared.memory.shares;
         let mut merges = Merges::default();
         for (oid, deferred) in deferred {
             for tid in deferred.undone {
+                let _memory = shared.memory.take_for_large_records().await;
                 let step = shared.read(move |reader| {
                     Step::load(
                         reader,
+                        &shares,
                         reader.record(oid, tid)?.ok_or(Refusal::Packed(tid))?,
                     )
                 });
@@ -99,13 +108,15 @@ impl Connection {
                     .await?,
             );
             while let Some(unread) = records {
+                let memory = shared.memory.take_for_large_records().await;
                 let steps;
                 (steps, records) = shared
-                    .read(move |reader| load_steps(reader, unread))
+                    .read(move |reader| load_steps(reader, &shares, unread))
                     .await?;
                 for step in steps {
                     apply(&shared, self.draft()?, step, &mut merges).await?;
                 }
+                drop(memory);
                 self.keep_alive().await?;
             }
         }
@@ -133,17 +144,23 @@ fn undoable_records(reader: &Reader, tid: Tid) -> Outcome<Records> {
 }
 
 /// Loads a batch of steps, and returns the records unless they are exhausted.
-fn load_steps(reader: &Reader, mut records: Records) -> Outcome<(Vec<Step>, Option<Records>)> {
+fn load_steps(
+    reader: &Reader,
+    shares: &ZeoShares,
+    mut records: Records,
+) -> Outcome<(Vec<Step>, Option<Records>)> {
     let mut steps = Vec::new();
     let mut bytes = 0;
     while bytes < BATCH_BYTES && steps.len() < BATCH_ITEMS {
         let Some(record) = records.next().transpose()? else {
             return Ok((steps, None));
         };
-        let step = Step::load(reader, record)?;
+        let step = Step::load(reader, shares, record)?;
         bytes += step.bytes();
         steps.push(step);
     }
+    // The buffer would keep the last record in memory.
+    records.release_buffer();
     Ok((steps, Some(records)))
 }
 
@@ -156,12 +173,17 @@ async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merg
     }
     draft.resolved.push(oid);
     let pending = draft.transaction.serial(oid);
-    let current = match pending {
-        Some(_) => draft.data(shared, oid).await?,
-        None => step.newest.data,
+    let had_data = step.undone.data.is_some();
+    // This frees the undone record, before the previous one is copied.
+    let (exists, is_unchanged) = match pending {
+        Some(_) => compare_pending(shared, draft, step.undone).await?,
+        None => {
+            drop(step.undone);
+            (!step.newest.deleted, step.is_unchanged)
+        }
     };
     let previous = step.previous.filter(|previous| previous.data.is_some());
-    if current == step.undone.data {
+    if is_unchanged {
         return revert(
             shared,
             draft,
@@ -171,7 +193,7 @@ async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merg
         )
         .await;
     }
-    let all_exist = current.is_some() && step.undone.data.is_some();
+    let all_exist = exists && had_data;
     let data = previous
         .and_then(|previous| previous.data)
         .filter(|_| all_exist);
@@ -202,6 +224,21 @@ async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merg
         },
     );
     Ok(())
+}
+
+/// Whether the transaction's own change leaves the object in existence, and in the state of `undone`.
+async fn compare_pending(
+    shared: &Shared,
+    draft: &mut Draft,
+    undone: Record,
+) -> Outcome<(bool, bool)> {
+    Ok(match (draft.locate(undone.oid).await?, undone.data) {
+        (Some(new), Some(data)) => (
+            true,
+            shared.read(move |reader| new.equals(reader, &data)).await?,
+        ),
+        (new, data) => (new.is_some(), new.is_none() && data.is_none()),
+    })
 }
 
 /// Writes the previous revision again, with its blob, or deletes an object that had none.

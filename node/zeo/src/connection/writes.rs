@@ -133,20 +133,25 @@ impl Connection {
 
     /// Discards a message that is valid but too large for the node's memory, and fails the transaction.
     /// Only a record can be so large. A closed connection would hide the cause, and make the client retry.
-    pub(super) fn refuse_record_above(&mut self, bytes_max: usize) {
+    /// Returns false while more of such a message must arrive first.
+    pub(super) fn refuse_record_above(&mut self, bytes_max: usize) -> bool {
         let bytes = self.link.next_size();
         let takes_changes = |open: &Open| matches!(open.phase, Phase::Collecting);
         if bytes > bytes_max
             && bytes <= MESSAGE_BYTES_MAX
             && self.open.as_ref().is_some_and(takes_changes)
         {
+            let Some(record) = self.link.name_next_record() else {
+                return false;
+            };
             Limit::RequestSize.record(None);
             self.link.discard_message();
             self.fail_at_vote(transaction_error(format!(
-                "a record has about {bytes} bytes, but the node's memory limit allows at most \
+                "{record} has about {bytes} bytes, but the node's memory limit allows at most \
                  {bytes_max}; use a blob, or raise the memory limit"
             )));
         }
+        true
     }
 
     fn fail_at_vote(&mut self, exception: Exception) {
@@ -178,6 +183,9 @@ impl Connection {
         };
         let queued = participant.finish(&mut draft.transaction)?;
         let tid = queued.ok_or_else(|| Failure::Closed("the commit lock was lost".to_owned()))?;
+        if let Some(claim) = draft.claim.take() {
+            claim.charge();
+        }
         self.shared
             .metrics
             .conflicts_resolved

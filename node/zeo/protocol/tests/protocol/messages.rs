@@ -209,3 +209,25 @@ fn only_python_2_is_answered_with_its_own_strings() {
         assert_eq!(encoding.for_sender(&call), encoding);
     }
 }
+
+#[test]
+fn the_start_of_a_call_shows_its_object_and_record() {
+    let record = [&b"capp\nPage\n."[..], &vec![7; 100_000]].concat();
+    for encoding in ENCODINGS {
+        let decoder = Decoder::new(encoding);
+        // The second name has the length of an object ID.
+        for method in ["storea", "restorea", "storeBlobEnd"] {
+            let mut out = BytesMut::new();
+            encoding.one_way(&mut out, method, (Oid(42), Tid(1), &record[..], 5_u32));
+            let (oid, start) = decoder.peek_record(&out[4..200]).expect("a record");
+            assert_eq!(oid, Oid(42));
+            assert!(start.len() > 100 && record.starts_with(start));
+            for end in 4..20 {
+                assert_eq!(decoder.peek_record(&out[4..end]), None);
+            }
+        }
+        let mut out = BytesMut::new();
+        encoding.one_way(&mut out, "storeBlobChunk", (&record[..],));
+        assert_eq!(decoder.peek_record(&out[4..200]), None);
+    }
+}
