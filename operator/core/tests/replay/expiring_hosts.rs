@@ -1,6 +1,7 @@
 //! Karpenter removes hosts that have local volumes.
 
-use standby_api::reasons::Phase;
+use serde_json::json;
+use standby_api::v1alpha1::reasons::{EventReason, Phase, StorageReason};
 use standby_core::Micros;
 
 use crate::simulation::{Host, Sim};
@@ -131,4 +132,111 @@ fn a_pod_that_tolerates_the_taint_holds_up_no_other() {
     observation.pod_of(4).cordoned = false;
     let plan = observation.first_plan(sim.now()).to_string();
     assert!(plan.contains("rebuild db-3 on another host"), "{plan}");
+}
+
+/// Three nodes that tolerate every taint.
+fn tolerating() -> Sim {
+    let mut sim = on_local_volumes(3, 6);
+    sim.patch(&json!({"placement": {"tolerations": [{"operator": "Exists"}]}}));
+    sim.settle_in(Phase::Healthy);
+    sim
+}
+
+#[test]
+fn copies_leave_once_the_toleration_is_dropped_as_advised() {
+    let healthy = tolerating();
+    for expiring in 1..8 {
+        for is_open in [true, false] {
+            let mut sim = healthy.clone();
+            sim.set_window(is_open);
+            for (bit, name) in sim.specified_nodes().iter().enumerate() {
+                if expiring & (1 << bit) != 0 {
+                    sim.set_host(&sim.host_of(name), |_| Host::Expiring);
+                }
+            }
+            sim.settle_checked();
+            assert_eq!(sim.condition("Stalled"), BLOCKED);
+            let advice = &sim.find_condition("Stalled").message;
+            assert!(advice.contains("remove that toleration"), "{advice}");
+            assert!(sim.pvc_deletions.is_empty());
+
+            sim.patch(&json!({"placement": {"tolerations": null}}));
+            sim.settle_checked();
+            assert!(is_evacuated(&sim), "{}", sim.text);
+            assert_eq!(sim.condition("Stalled"), "False/Progressing");
+            // Otherwise the scheduler could have put a new volume on an expiring host.
+            for (name, pod) in &sim.pods {
+                let is_new = pod.uid != healthy.pods[name].uid;
+                assert!(!(is_new && pod.tolerates_expiry()), "{}", sim.text);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_copy_leaves_although_its_pod_is_pending() {
+    let mut sim = on_local_volumes(3, 6);
+    // The fence holds up the evacuation until the pod is pending.
+    sim.request("fence", "db-3");
+    sim.set_host(&sim.host_of("db-3"), |_| Host::Expiring);
+    sim.delete_pod("db-3");
+    sim.settle();
+    assert!(sim.pvc_deletions.is_empty() && sim.pods["db-3"].host.is_none());
+    sim.request("fence", "");
+    sim.settle_checked();
+    assert_eq!(sim.pvc_deletions.len(), 1, "{}", sim.text);
+    assert!(is_evacuated(&sim), "{}", sim.text);
+}
+
+#[test]
+fn two_nodes_keep_their_pods_when_the_toleration_is_dropped() {
+    let mut sim = tolerating();
+    sim.scale(2);
+    sim.settle_in(Phase::Healthy);
+    expire_all(&mut sim);
+    let before = sim.pods.clone();
+    sim.patch(&json!({"placement": {"tolerations": null}}));
+    sim.settle_checked();
+    // A successor could not be scheduled.
+    assert!(
+        before
+            .iter()
+            .all(|(name, pod)| sim.pods[name].uid == pod.uid)
+    );
+    let advice = &sim.find_condition("Stalled").message;
+    assert!(advice.contains("raise spec.instances"), "{advice}");
+    sim.scale(3);
+    sim.settle_in(Phase::Healthy);
+    assert!(is_evacuated(&sim), "{}", sim.text);
+}
+
+#[test]
+fn a_pod_that_karpenter_would_not_wait_for_is_reported_before_any_taint() {
+    let mut sim = tolerating();
+    assert!(
+        sim.observe()
+            .first_plan(sim.now())
+            .storage
+            .warnings
+            .is_empty()
+    );
+    sim.set_window(false);
+    for (tolerations, advice) in [
+        (json!([{"operator": "Exists"}]), "remove that toleration"),
+        (json!(null), "the rolling update must reach this pod"),
+    ] {
+        sim.patch(&json!({"placement": {"tolerations": tolerations}}));
+        sim.settle();
+        let mut observation = sim.observe();
+        observation.pod_of(2).skipped_by_drain = true;
+        let plan = observation.first_plan(sim.now());
+        let (reason, message) = &plan.storage.warnings[0];
+        assert_eq!(*reason, StorageReason::DisruptionTolerated);
+        assert!(
+            message.starts_with("db-2 ") && message.contains(advice),
+            "{message}"
+        );
+        let mut events = plan.events.iter();
+        assert!(events.any(|event| event.reason == EventReason::ActionNeeded && event.message == *message));
+    }
 }
