@@ -12,6 +12,7 @@ use super::backup::BootstrapFacts;
 use super::balance::{BalanceFacts, RoleCount};
 use super::relay::RelayFacts;
 use crate::limits;
+use crate::resources::pod::eviction::tolerates_karpenter;
 use crate::resources::{meta, pod};
 use crate::spec::backup::Backups;
 use crate::spec::groups::member_of;
@@ -173,10 +174,10 @@ impl DesiredResources {
         self.rolled_back = history.rolled_back;
         self.failed_node.clone_from(&history.failed_node);
         self.can_reopen_trial = history.previous.is_some() && history.last_healthy.is_none();
-        let tolerates =
-            |spec: &ValidatedCluster| pod::eviction::tolerates_karpenter(&spec.tolerations);
-        self.tolerates_karpenter = tolerates(cluster);
-        self.drops_karpenter_toleration = history.last_healthy.as_deref().is_some_and(tolerates)
+        let fallback = history.last_healthy.as_deref();
+        self.tolerates_karpenter = tolerates_karpenter(&cluster.tolerations);
+        self.drops_karpenter_toleration = fallback
+            .is_some_and(|spec| tolerates_karpenter(&spec.tolerations))
             && !self.tolerates_karpenter
             && !self.rolled_back;
         self.quota_bytes = cluster.interface_options.quota_bytes;
