@@ -69,7 +69,7 @@ async fn fill<E: std::fmt::Display>(refusal: &str, mut write: impl AsyncFnMut() 
     }
 }
 
-/// Repeats a commit that is refused for lack of space. A node learns of a pack's gain only at its next poll.
+/// Repeats a commit that is refused for lack of space, because a full node releases its log in the background.
 async fn once_accepted<T>(mut commit: impl AsyncFnMut() -> Result<T, ClientError>) -> T {
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {

@@ -79,6 +79,13 @@ impl Files {
         }
     }
 
+    /// Adds a file in a directory of the volume.
+    pub fn add(&mut self, path: &str, bytes: &[u8]) {
+        let path = PathBuf::from(path);
+        self.dirs.extend(path.parent().map(Path::to_owned));
+        self.contents.insert(path, bytes.to_vec());
+    }
+
     /// The files that only one side has, or whose contents differ.
     pub fn differences<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a PathBuf> {
         let paths = self.contents.keys().chain(other.contents.keys());

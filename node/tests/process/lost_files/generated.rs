@@ -572,6 +572,7 @@ async fn etcd_record_whose_log_entry_is_damaged_stays_on_the_volume() {
         let case = Case::new::<Etcd>(&requests.history, |files, older| {
             files.take_part(Part::Index, &older[0]);
             files.flip_value(Part::Log, "the only copy");
+            files.add("engine.damaged/0", b"quarantined earlier");
             if is_state_damaged {
                 files.flip_value(Part::Records, "first");
             }
@@ -579,6 +580,9 @@ async fn etcd_record_whose_log_entry_is_damaged_stays_on_the_volume() {
         let (ending, recovered) = case.check::<Etcd>().await.expect("the loss is reported");
         assert!(ending == Ending::Approved && !recovered.contains(&1));
         let files = Files::read(&case.dir.path().join("repaired"));
+        assert!(files.have(b"quarantined earlier", |path| {
+            path.starts_with("quarantined-engine.damaged")
+        }));
         assert!(files.have(b"the only copy", |path| path.starts_with("records.damaged")));
     }
 }

@@ -84,6 +84,8 @@ impl Connection {
         }
         let requested = mem::take(&mut undo.requested);
         let deferred = mem::take(&mut undo.deferred);
+        // The vote's own message may hold a part of the pool that is taken below.
+        self.link.release_input();
         let shared = Arc::clone(&self.shared);
         let shares = shared.memory.shares;
         let mut merges = Merges::default();

@@ -1,7 +1,7 @@
 //! Undo, with and without merges by the client.
 
 use base64::Engine as _;
-use standby_zeo_protocol::{Oid, Tid, Value};
+use standby_zeo_protocol::{Dict, Oid, Tid, Value};
 use standby_zeo_transfer::Client;
 use standby_zeo_transfer::client::TransactionId;
 
@@ -88,4 +88,20 @@ async fn an_impossible_undo_raises_an_undo_error() {
         );
     }
     assert_eq!(data(&mut client, X).await.unwrap(), history[3].1);
+}
+
+#[tokio::test]
+async fn an_undo_does_not_wait_for_the_memory_of_its_own_vote() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let revisions = revisions(&mut client, "app\nPage").await;
+    let large_id = Value::Bytes(vec![0; 2 << 20].into());
+    client.one_way(
+        "tpc_begin",
+        (&large_id, "", "", Dict(&[]), Value::None, " "),
+    );
+    let undo_id = base64::engine::general_purpose::STANDARD.encode(revisions[3].0.to_bytes());
+    client.one_way("undoa", (undo_id.as_bytes(), &large_id));
+    let voted = client.call("vote", (&large_id,)).await.unwrap();
+    assert_eq!(voted, Value::List(vec![X.into()]));
 }
