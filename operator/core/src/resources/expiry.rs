@@ -19,6 +19,8 @@ pub struct Expiry {
     pub expires: Timestamp,
     /// From when on any issuer would have renewed it.
     pub overdue: Timestamp,
+    /// When the last certificate that can serve the same purpose expires.
+    pub all_expire: Timestamp,
 }
 
 impl Expiry {
@@ -54,6 +56,7 @@ impl Expiry {
         Self {
             expires,
             overdue: overdue.unwrap_or(expires),
+            all_expire: expires,
         }
     }
 }
@@ -133,6 +136,14 @@ impl Supplied {
             // One server needs only one of these CAs, and a public bundle always has some old ones.
             Purpose::StoreCa | Purpose::SourceCa => {
                 Expiry::by_subject(secret, &self.key).into_values().max()
+            }
+            // The clients may all have certificates of the CAs that are left.
+            Purpose::ClientCa => {
+                let all = Expiry::by_subject(secret, &self.key);
+                Some(Expiry {
+                    all_expire: all.values().max()?.expires,
+                    ..*all.values().min()?
+                })
             }
             _ => Expiry::first(secret, &self.key),
         }

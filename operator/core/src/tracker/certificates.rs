@@ -9,16 +9,16 @@ use super::Impact;
 use crate::model::Event;
 use crate::resources::expiry::{Expiry, Purpose, Supplied};
 
-/// The warning about each such certificate, and what its expiry means for clients.
+/// The warning about each such certificate, and what it means for clients once nothing can replace it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Certificates(Vec<(Event, Impact)>);
+pub(crate) struct Certificates(Vec<(Event, Option<Impact>)>);
 
 impl Certificates {
     /// Takes what was read at `wall`, and returns the warnings that are new. A later time is never
     /// compared with these dates, because the certificate may have been renewed by then.
     pub(crate) fn update(&mut self, read: &[(Supplied, Expiry)], wall: Timestamp) -> Vec<Event> {
         let overdue = read.iter().filter(|(_, expiry)| expiry.overdue <= wall);
-        let warnings = overdue.map(|(supplied, expiry)| warning(supplied, expiry.expires, wall));
+        let warnings = overdue.map(|(supplied, expiry)| warning(supplied, expiry, wall));
         let known = std::mem::replace(&mut self.0, warnings.collect());
         let new = self.0.iter().filter(|warning| !known.contains(warning));
         new.map(|(event, _)| event.clone()).collect()
@@ -36,22 +36,21 @@ impl Certificates {
             let mut conditions = status.conditions.iter();
             let found = conditions.find(|found| found.type_ == kind && found.reason == reason)?;
             let event = Event::new(EventReason::CertificateExpired, &found.message);
-            Some((event, impact))
+            Some((event, Some(impact)))
         });
         self.0 = Vec::from_iter(reported);
     }
 
     /// Describes the certificates that have expired with at least this impact.
     pub(crate) fn expired(&self, least: Impact) -> Option<String> {
-        let expired = self.0.iter().filter(|(event, impact)| {
-            event.reason == EventReason::CertificateExpired && *impact >= least
-        });
+        let expired = self.0.iter().filter(|(_, impact)| *impact >= Some(least));
         let messages: Vec<&str> = expired.map(|(event, _)| event.message.as_str()).collect();
         (!messages.is_empty()).then(|| messages.join("; and "))
     }
 }
 
-fn warning(supplied: &Supplied, expires: Timestamp, wall: Timestamp) -> (Event, Impact) {
+fn warning(supplied: &Supplied, expiry: &Expiry, wall: Timestamp) -> (Event, Option<Impact>) {
+    let expires = expiry.expires;
     let (effect, impact) = match supplied.purpose {
         Purpose::Server => ("no client can connect without it", Impact::Writes),
         // The operator cannot tell whether any client still has a certificate of this CA.
@@ -75,5 +74,6 @@ fn warning(supplied: &Supplied, expires: Timestamp, wall: Timestamp) -> (Event, 
     let message = format!(
         "a certificate in {key} of Secret {secret} {verb} at {expires:.0}, and only you can renew it: {effect}"
     );
+    let impact = (expiry.all_expire < wall).then_some(impact);
     (Event::new(reason, message), impact)
 }

@@ -141,6 +141,17 @@ fn an_old_certificate_among_others_counts_unless_they_replace_it() {
 }
 
 #[test]
+fn an_expired_client_ca_stalls_the_cluster_only_once_no_other_is_valid() {
+    let sim = &mut Sim::new(3);
+    let bundle = [("a", 0, DAY), ("b", 0, 100 * DAY)];
+    for (day, stalled) in [(2, "False/Progressing"), (101, "True/CertificateExpired")] {
+        let events = read(sim, "tenants/all.pem", &bundle, day * DAY);
+        assert_eq!(events, [CertificateExpired]);
+        assert_eq!(sim.condition("Stalled"), stalled);
+    }
+}
+
+#[test]
 fn the_certificates_for_a_followed_etcd_do_not_count_after_the_cutover() {
     assert_eq!(place("old/tls.crt", false), None);
 }
