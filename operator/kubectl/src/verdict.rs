@@ -72,22 +72,17 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
         let text = format!("a replica cluster is never promoted automatically. {why}");
         return Verdict::new(Failover::Off, text);
     }
-    // An invalid spec does not block failover: the operator keeps using the last valid one. Nor
-    // does a refused object, as a rule, or a lack of space. `Safe` explains a missing standby.
-    let unrelated = [
-        ConditionReason::Invalid.as_str(),
-        ConditionReason::ObjectRefused.as_str(),
-        ConditionReason::DiskFull.as_str(),
-        ConditionReason::QuotaReached.as_str(),
-        ConditionReason::MemoryFull.as_str(),
-        ConditionReason::NoSynchronousNode.as_str(),
-        ConditionReason::NodesNotHealthy.as_str(),
-    ];
+    // Most reasons of `Stalled` have nothing to do with failover. `Safe` explains a missing standby.
     let stall = true_condition(status, names::CONDITION_STALLED);
-    if stall.is_some_and(|stall| !unrelated.contains(&stall.reason.as_str())) {
-        return stalled(status, &why);
+    if let Some(failover) = stall.and_then(|stall| stalled_failover(&stall.reason)) {
+        return Verdict::new(failover, why);
     }
-    match reason(status, names::CONDITION_RECONCILING) {
+    // `Reconciling` does not name the phase of a stalled cluster.
+    let with_phase = match stall {
+        Some(_) => names::CONDITION_AVAILABLE,
+        None => names::CONDITION_RECONCILING,
+    };
+    match reason(status, with_phase) {
         Some(ConditionReason::Phase(
             Phase::FailingOver
             | Phase::Adopting
@@ -133,13 +128,20 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     }
 }
 
-fn stalled(status: &StandbyClusterStatus, why: &str) -> Verdict {
-    match reason(status, names::CONDITION_STALLED) {
-        Some(ConditionReason::Phase(Phase::AwaitingManualFailover)) => {
-            Verdict::new(Failover::AwaitingManualPromotion, why)
+/// What this reason of `Stalled` says about failover, if anything.
+fn stalled_failover(reason: &str) -> Option<Failover> {
+    if reason == HealthReason::InternalError.as_str() {
+        return Some(Failover::Blocked);
+    }
+    match reason.parse().ok()? {
+        ConditionReason::Phase(Phase::AwaitingManualFailover) => {
+            Some(Failover::AwaitingManualPromotion)
         }
-        Some(ConditionReason::PrimaryStateUnknown) => Verdict::new(Failover::Suspected, why),
-        _ => Verdict::new(Failover::Blocked, why),
+        ConditionReason::PrimaryStateUnknown => Some(Failover::Suspected),
+        ConditionReason::Phase(_) | ConditionReason::NotAdopted | ConditionReason::DiskHung => {
+            Some(Failover::Blocked)
+        }
+        _ => None,
     }
 }
 

@@ -174,6 +174,19 @@ fn why_in_each_state() {
     }
 }
 
+#[test]
+fn a_stall_that_concerns_no_failover_blocks_none() {
+    for reason in ["RolledBack", "CertificateExpired", "FinalizerPending"] {
+        let mut cluster = typed(&healthy());
+        let conditions = &mut cluster.status.as_mut().unwrap().conditions;
+        let stalled = conditions.iter_mut().find(|found| found.type_ == "Stalled");
+        let stalled = stalled.unwrap();
+        (stalled.status, stalled.reason) = ("True".into(), reason.into());
+        let verdict = WhyDocument::new(&cluster).failover.verdict;
+        assert_eq!(serde_json::json!(verdict), "NotNeeded", "{reason}");
+    }
+}
+
 /// The document for applying `request` to `cluster`.
 fn applied(cluster: &Value, request: &Request) -> ChangeDocument {
     let change = request::change(&typed(cluster), request).expect("the request is accepted");
