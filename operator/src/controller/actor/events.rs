@@ -31,6 +31,7 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         | StepError::NoDaemonSets
         | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }
+        | StepError::PodCannotStart { .. }
         | StepError::NoVolume { .. } => {
             Some(Event::new(EventReason::ObjectRefused, error.to_string()))
         }

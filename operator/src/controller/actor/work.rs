@@ -103,7 +103,7 @@ impl WorkDone {
             return Ok(());
         };
         let check = match error {
-            StepError::PodRefused { .. } => Writer::PodCheck,
+            StepError::PodRefused { .. } | StepError::PodCannotStart { .. } => Writer::PodCheck,
             StepError::NoVolume { .. } => Writer::VolumeCheck,
             _ => return Err(error),
         };

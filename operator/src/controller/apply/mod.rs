@@ -99,6 +99,14 @@ watch, create, patch and delete daemonsets.apps"
         /// The API server's message.
         why: String,
     },
+    /// The successor of a working pod would not start.
+    #[error("pod {node} is kept: {why}")]
+    PodCannotStart {
+        /// The node's name.
+        node: String,
+        /// What the successor lacks.
+        why: String,
+    },
     /// The successor of a working volume could not be provisioned.
     #[error("PVC {node} is kept, because a new one would get no volume: {why}")]
     NoVolume {

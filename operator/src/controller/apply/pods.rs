@@ -14,9 +14,9 @@ use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
-use super::StepError;
 use super::objects::{self, ignore_gone};
 use super::storage::volume_affinity;
+use super::{StepError, user_secrets};
 use crate::context::Context;
 use crate::controller::observe::Volumes;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
@@ -64,7 +64,8 @@ pub(super) async fn create(
     }
 }
 
-/// Checks by a dry run that the API server would accept the successor of the node's pod.
+/// Checks that the successor of the node's pod has its Secrets, and by a dry run that the API server
+/// would accept it.
 pub(super) async fn check_replacement(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -72,6 +73,14 @@ pub(super) async fn check_replacement(
     revision: Revision,
 ) -> Result<(), StepError> {
     let cluster = cluster.for_node(node).at(revision);
+    // The API server accepts a pod whose Secret is missing, but that pod never starts.
+    match user_secrets::check(context, cluster).await {
+        Err(error @ StepError::UserSecret { .. }) => {
+            let (node, why) = (node.to_owned(), error.to_string());
+            return Err(StepError::PodCannotStart { node, why });
+        }
+        result => result?,
+    }
     let Err(error) = submit(context, cluster, node, Mode::Replacement).await else {
         return Ok(());
     };

@@ -239,6 +239,22 @@ async fn a_replacement_passes_if_any_of_its_variants_fits_the_quota() {
 }
 
 #[tokio::test]
+async fn a_working_pod_is_kept_while_its_replacement_lacks_a_secret() {
+    let client = mock_client(|method, uri, _| {
+        assert!(*method == Method::GET && uri.contains("/secrets/later"));
+        Some((404, failure(404, "NotFound")))
+    });
+    let context = context_of(client, context().0.caches);
+    let mut cluster = cluster();
+    cluster.certificates.server_secret = Some("later".into());
+    let result = check_replacement(&context, &cluster, "db-1", Revision::Desired).await;
+    assert_eq!(
+        result.unwrap_err().to_string(),
+        "pod db-1 is kept: spec.tls.serverSecret: Secret later does not exist, so new pods cannot start"
+    );
+}
+
+#[tokio::test]
 async fn a_refused_pod_is_created_from_the_other_spec() {
     let image = |pod: &Value| pod["spec"]["containers"][0]["image"].clone();
     for (revision, desired, healthy) in [
