@@ -20,6 +20,10 @@ pub(super) fn pod_fields(spec: &StandbyClusterSpec) -> Value {
         "etcd": spec.etcd,
         "zeo": spec.zeo,
     });
+    // The type keeps this field of `etcd` beside it.
+    if let Some(quota) = &spec.etcd_tenant_quota {
+        fields["etcd"]["tenantQuota"] = quota.as_str().into();
+    }
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|_, value| !value.is_null() && *value != json!({}) && *value != json!([]));
     }
