@@ -240,6 +240,9 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes how much of a quota that follows the disk's size the state takes.
     fn set_quota_used(&self, _percent: u32) {}
 
+    /// Publishes whether a tenant has reached its own quota.
+    fn set_tenant_full(&self, _full: bool) {}
+
     /// Publishes the memory that the state takes, the lowest memory limit at which it would fit, and
     /// whether writes are refused because of it. Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool;

@@ -111,6 +111,7 @@ impl Session {
                 .interface
                 .quota_used_percent
                 .load(Ordering::Relaxed),
+            tenant_full: self.shared.interface.tenant_full.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state.disk_bytes),
             blob_bytes: *self.shared.disk.blob_bytes.lock(),
             awaits_conversion: conversion == Conversion::Waiting,

@@ -41,6 +41,11 @@ impl Host for NodeHost {
         used.store(percent, Ordering::Relaxed);
     }
 
+    fn set_tenant_full(&self, full: bool) {
+        let tenant_full = &self.shared.interface.tenant_full;
+        tenant_full.store(full, Ordering::Relaxed);
+    }
+
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);

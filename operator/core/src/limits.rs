@@ -138,6 +138,8 @@ pub const ADOPT_MAX_MS: u64 = 10_000;
 /// How long a pod may stay unhealthy before it stops a rolling update, may be recreated, and is no
 /// longer expected to recover. A node that is catching up gets this long between signs of progress.
 pub const POD_STUCK_MS: u64 = 300_000;
+/// How long an outage may show no progress before the cluster is stalled.
+pub const OUTAGE_IDLE_MS: u64 = 60_000;
 /// How long a pod that Kubernetes reports as failing keeps its spec during a trial. It then gets the
 /// last healthy spec if it is under trial and writes are waiting, or the current spec if it has the
 /// last healthy one.
@@ -145,6 +147,9 @@ pub const POD_FAILING_MS: u64 = 60_000;
 /// How long writes must have waited before a pod under trial gets the last healthy spec back. A
 /// failover or a change of the standby takes less.
 pub const TRIAL_OUTAGE_MS: u64 = 10_000;
+/// How often a working pod gets a spec whose failures seem to have another cause, before the spec is
+/// blamed anyway.
+pub const TRIAL_ATTEMPTS_MAX: u32 = 3;
 /// How long a running container gets to start when a spec that was rolled back is tried again.
 pub const TRIAL_RETRY_MS: u64 = 1_800_000;
 /// How often the replacement of a working pod or volume is checked again after a refusal.

@@ -5,6 +5,7 @@ mod degraded;
 mod loss;
 mod messages;
 mod outage;
+mod progress;
 mod refusals;
 mod resync;
 mod scrubs;
@@ -88,7 +89,7 @@ fn a_memory_limit_that_stops_a_rollout_is_named() {
     let mut observation = observed(Some(healthy_view()));
     let desired = &mut observation.cluster.desired;
     desired.last_healthy = Some(std::mem::replace(&mut desired.built_from, "small".into()));
-    desired.memory_limit_bytes = Some(128 << 20);
+    desired.limits.memory = Some(128 << 20);
     let mut predicted = observation.clone();
     predicted.report_of(3).storage.memory_needed_bytes = 140 << 20;
     let mut found_by_trial = observation;

@@ -71,6 +71,7 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
             host.set_quota_used(u32::try_from(percent).unwrap_or(u32::MAX));
         }
         publish_memory(node.view().memory(), &*host);
+        host.set_tenant_full(node.has_full_tenant());
         let reached = node.is_quota_reached();
         if merges.is_due(node.is_near_quota(), node.view().compacted_revision()) {
             node.view().reclaim_if_due();

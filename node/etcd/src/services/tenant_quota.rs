@@ -100,6 +100,14 @@ impl<R: Replication<Outcome>> Node<R> {
         usages
     }
 
+    /// Whether a tenant has reached its quota, so that a higher one would help it.
+    pub(crate) fn has_full_tenant(&self) -> bool {
+        let usages = self.tenant_usages();
+        usages
+            .iter()
+            .any(|usage| usage.disk_bytes >= usage.quota_bytes)
+    }
+
     /// Whether the writes of `user` need [`Self::restrain_tenant`].
     pub(super) fn may_be_full(&self, user: &str) -> bool {
         self.overall_standing(user)

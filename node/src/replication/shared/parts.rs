@@ -168,6 +168,8 @@ pub struct InterfaceShared {
     pub quota_reached: AtomicBool,
     /// How much of a quota that follows the disk's size the state takes.
     pub quota_used_percent: AtomicU32,
+    /// A tenant has reached its own quota.
+    pub tenant_full: AtomicBool,
     /// What a ZEO server last published.
     pub zeo: Mutex<Option<ZeoStatus>>,
     /// The port that forwards requests is served.

@@ -80,7 +80,12 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
                 blockers.push(Obstacle::UnsupportedImage.describe(name, report));
             }
             Some(_) => {}
-            None => blockers.push(format!("{name} has not reported")),
+            None => blockers.push(match facts.active_pod() {
+                Some(pod) if pod.waits_on_error() => {
+                    format!("{name} does not start ({})", pod.waiting_reason)
+                }
+                _ => format!("{name} has not reported"),
+            }),
         }
     }
     let wanted = &observation.cluster.wanted;

@@ -203,7 +203,16 @@ impl Pass<'_> {
             Reason::Restored => (Some(EventReason::Restored), None),
             Reason::NotRestored => (Some(EventReason::RestoreFailed), None),
             Reason::NoArchive => (Some(EventReason::NoArchive), None),
-            Reason::Restoring => (None, Some("Restoring")),
+            Reason::Restoring => {
+                // The nodes know nothing about the pod that they wait for.
+                let conditions = self.status.conditions.iter_mut();
+                let stalled = conditions.filter(|found| found.type_ == names::CONDITION_STALLED);
+                for stalled in stalled.filter(|found| found.status == "True") {
+                    stalled.message =
+                        truncate_text(&format!("{}; {}", stalled.message, state.message));
+                }
+                (None, Some("Restoring"))
+            }
             _ => {
                 self.stall(&message);
                 let headline = "Waiting for user action: the restore failed";

@@ -15,3 +15,4 @@ pub(crate) mod standby;
 pub use connectivity::primary_lost_all_followers;
 pub(crate) use readers::is_unfit;
 pub use readers::may_read;
+pub(crate) mod writes;

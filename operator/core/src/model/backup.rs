@@ -68,6 +68,17 @@ pub struct BackupFacts {
 }
 
 impl BackupFacts {
+    /// Whether the pod of a restore runs, or may still be starting.
+    pub(crate) fn is_restoring(&self, wall: Timestamp) -> bool {
+        self.pods.get(&Task::Restore).is_some_and(|pod| {
+            let age = wall.duration_since(pod.created_at).as_millis();
+            let is_starting = pod.exit.is_none()
+                && (pod.waiting_reason.is_empty() || pod.waiting_reason == "PodInitializing")
+                && age < i128::from(crate::limits::POD_STUCK_MS);
+            !pod.host_down && (pod.running || is_starting)
+        })
+    }
+
     /// The UID of the PVC that a restore has completed.
     #[must_use]
     pub fn restored_pvc(&self) -> Option<String> {

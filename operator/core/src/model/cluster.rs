@@ -144,12 +144,10 @@ pub struct DesiredResources {
     pub tolerates_karpenter: bool,
     /// Those of the last healthy spec do, and the current spec, which has not failed, corrects that.
     pub drops_karpenter_toleration: bool,
-    /// etcd's quota, unless it follows the size of the volume.
-    pub quota_bytes: Option<u64>,
+    /// What limits the data of a node.
+    pub limits: Limits,
     /// The same for the earlier specs that are known, by their hash.
-    pub earlier_quotas: BTreeMap<String, Option<u64>>,
-    /// The memory limit of a node, if the spec sets one.
-    pub memory_limit_bytes: Option<u64>,
+    pub earlier_limits: BTreeMap<String, Limits>,
     /// The requested volume size.
     pub storage_bytes: u64,
     /// The size up to which volumes grow as they fill, if they do.
@@ -166,6 +164,28 @@ pub struct DesiredResources {
     pub format_level: u32,
 }
 
+/// The limits that a pod spec sets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Limits {
+    /// etcd's quota in bytes, unless it follows the size of the volume.
+    pub quota: Option<u64>,
+    /// The quota of each etcd tenant in bytes.
+    pub tenant_quota: Option<u64>,
+    /// The memory limit in bytes. A node may have, and report, a lower one.
+    pub memory: Option<u64>,
+}
+
+impl Limits {
+    fn of(cluster: &ValidatedCluster) -> Self {
+        let limits = cluster.resources.limits.as_ref();
+        Self {
+            quota: cluster.interface_options.quota_bytes,
+            tenant_quota: cluster.interface_options.tenant_quota_bytes,
+            memory: limits.and_then(|limits| crate::spec::quantity::whole(limits.get("memory")?)),
+        }
+    }
+}
+
 impl DesiredResources {
     fn set_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.built_from = pod::built_from(cluster);
@@ -180,14 +200,11 @@ impl DesiredResources {
             .is_some_and(|spec| tolerates_karpenter(&spec.tolerations))
             && !self.tolerates_karpenter
             && !self.rolled_back;
-        self.quota_bytes = cluster.interface_options.quota_bytes;
+        self.limits = Limits::of(cluster);
         let earlier = history.last_healthy.iter().chain(&history.previous);
-        self.earlier_quotas = earlier
-            .map(|spec| (pod::built_from(spec), spec.interface_options.quota_bytes))
+        self.earlier_limits = earlier
+            .map(|spec| (pod::built_from(spec), Limits::of(spec)))
             .collect();
-        let limits = cluster.resources.limits.as_ref();
-        self.memory_limit_bytes =
-            limits.and_then(|limits| crate::spec::quantity::whole(limits.get("memory")?));
     }
 }
 

@@ -162,6 +162,8 @@ pub struct PvcFacts {
     /// The pod is on a cordoned host, and another host appears able to run it with this volume.
     /// This only approximates the scheduler.
     pub schedulable_elsewhere: bool,
+    /// The only host on which the volume can be used accepts no new pods.
+    pub volume_host_cordoned: bool,
     /// The bound volume no longer exists in Kubernetes.
     pub lost: bool,
     /// The requested size, or zero if unknown.

@@ -24,7 +24,7 @@ pub use backup::{
     ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
 };
 pub use balance::{BalanceFacts, Rebalancing, RoleCount};
-pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, cluster_facts};
+pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits, cluster_facts};
 pub use event::Event;
 pub use feed::{
     FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,

@@ -97,6 +97,18 @@ impl NodeFacts {
         self.active_pod().is_some() && !self.is_losing_volume()
     }
 
+    /// Whether the pod is on its way to its first report, and Kubernetes knows of nothing wrong. It may be
+    /// attaching its volume, pulling its image or replaying its log.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.active_pod().is_some_and(|pod| {
+            let has_reported = self.report.iter().any(|report| report.pod_uid == pod.uid);
+            let has_failed =
+                pod.waits_on_error() || pod.is_terminated() || !pod.container.terminated.is_empty();
+            let is_up = pod.ready && pod.container.running.is_some();
+            !has_reported && !is_up && !has_failed && !self.is_host_down()
+        })
+    }
+
     /// Whether the volume is lost or its PVC is being deleted.
     #[must_use]
     pub fn is_losing_volume(&self) -> bool {

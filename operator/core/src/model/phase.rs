@@ -12,6 +12,9 @@ pub trait PhaseExt: Copy {
     /// Whether progress needs manual intervention or the return of a node.
     fn is_stalled(self) -> bool;
 
+    /// Whether the primary has failed or is being stopped, whatever its last report says.
+    fn stops_primary(self) -> bool;
+
     /// Whether the cluster is hibernated or shutting down to hibernate.
     fn is_hibernation(self) -> bool;
 }
@@ -37,6 +40,21 @@ impl PhaseExt for Phase {
                 | Self::AwaitingManualFailover
                 | Self::PrimaryFenced
                 | Self::Superseded
+        )
+    }
+
+    fn stops_primary(self) -> bool {
+        matches!(
+            self,
+            Self::FailingOver
+                | Self::SwitchingOver
+                | Self::Demoting
+                | Self::Superseded
+                | Self::Confirming
+                | Self::FailoverThrottled
+                | Self::Starting
+                | Self::FailoverBlocked
+                | Self::AwaitingManualFailover
         )
     }
 

@@ -219,6 +219,8 @@ pub struct StorageReport {
     pub tid_ahead_seconds: u64,
     /// How much of its quota an etcd state takes, if the quota grows with the volume. Otherwise zero.
     pub quota_used_percent: u32,
+    /// An etcd tenant has reached its quota.
+    pub tenant_full: bool,
     /// The size of the state, without the log and ZEO's blobs. Zero if the node does not report it.
     pub data_bytes: u64,
     /// The disk space of ZEO's blobs, if the node has measured it.
@@ -254,21 +256,26 @@ impl NodeReport {
         scrub.is_some_and(|scrub| !scrub.findings.is_empty())
     }
 
-    /// Why this node would refuse writes that `other` accepts: its disk, memory or quota is full.
-    pub(crate) fn lacks_space_unlike(&self, other: &Self) -> Option<String> {
+    /// Why this node would refuse writes as the primary: its disk, memory or quota is full.
+    pub(crate) fn shortage(&self) -> Option<String> {
         let name = &self.node.name;
-        if self.disk_full && !other.disk_full {
+        if self.disk_full {
             Some(format!("the disk of {name} is full"))
-        } else if !self.quota_reached || other.quota_reached || other.disk_full {
-            None
         } else if let Some(limit) = self.memory_full {
             Some(format!(
                 "the keys do not fit the memory limit of {name}, which is {} MiB",
                 limit >> 20
             ))
         } else {
-            Some(format!("the database on {name} has reached its quota"))
+            self.quota_reached
+                .then(|| format!("the database on {name} has reached its quota"))
         }
+    }
+
+    /// Why this node would refuse writes that `other` accepts.
+    pub(crate) fn lacks_space_unlike(&self, other: &Self) -> Option<String> {
+        let is_worse = !other.disk_full && (self.disk_full || !other.quota_reached);
+        self.shortage().filter(|_| is_worse)
     }
 
     /// Whether the node has filled its disk, or a quota that grows with it.

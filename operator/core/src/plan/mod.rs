@@ -7,6 +7,7 @@ mod groups;
 mod growth;
 mod lost_host;
 mod options;
+mod outage;
 mod output;
 mod planner;
 mod pods;
@@ -52,6 +53,7 @@ use crate::tracker::Tracker;
 pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Plan {
     let situation = assess(Context::new(observation, tracker, now));
     timers::update(tracker, observation, &situation, now);
+    outage::track(tracker, observation, &situation, now);
 
     let mut planner = Planner::new(Context::new(observation, tracker, now), &situation);
     // Actions are applied in order, and writes may be waiting for a view, so that comes first.
@@ -86,10 +88,9 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.report_requests();
     planner.report_deferred_promotion();
     let mut plan = planner.finish();
-    plan.healthy_nodes = trial::healthy_with_current_spec(observation)
-        .cloned()
-        .collect();
+    plan.healthy_nodes = trial::proving_current_spec(observation).cloned().collect();
     let failed = tracker.trials.record(observation, &plan.actions, now);
     plan.failed_trials.extend(failed);
+    trials::assign_blame(tracker, observation, &mut plan, now);
     plan
 }

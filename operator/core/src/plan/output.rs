@@ -47,10 +47,13 @@ pub struct Plan {
     pub options: Vec<ManualOption>,
     /// The next step of the rolling update.
     pub rollout: RolloutStep,
-    /// The nodes that are healthy with the current spec, which thereby passes its trial.
+    /// The nodes that are healthy with the current spec while the cluster takes writes. The spec thereby
+    /// passes its trial.
     pub healthy_nodes: Vec<String>,
     /// The nodes on which the trial of the current spec has failed.
     pub failed_trials: Vec<String>,
+    /// The nodes whose failure, in this plan or an earlier one, was not the fault of the spec.
+    pub excused_trials: Vec<String>,
     /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
     pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
@@ -114,6 +117,7 @@ impl Plan {
             rollout: RolloutStep::Done,
             healthy_nodes: Vec::new(),
             failed_trials: Vec::new(),
+            excused_trials: Vec::new(),
             storage: StoragePlan::default(),
             min_available: None,
             groups: Vec::new(),
@@ -169,6 +173,12 @@ impl Plan {
     pub(super) fn deletes_pvc(&self, name: &str) -> bool {
         self.actions.iter().any(
             |planned| matches!(&planned.action, Action::DeletePvc { node, .. } if node == name),
+        )
+    }
+
+    pub(crate) fn expands(&self, name: &str) -> bool {
+        self.actions.iter().any(
+            |planned| matches!(&planned.action, Action::ExpandPvc { node, .. } if node == name),
         )
     }
 

@@ -1,26 +1,30 @@
 //! Gives a pod that does not work the other spec. `rules/rollout/trial.rs` explains trials.
 //!
-//! The operator cannot tell whether the current or the last healthy spec is at fault. While writes
-//! wait, such a pod therefore alternates between the two, and whichever one starts ends the outage.
+//! The operator cannot tell in advance whether a spec is at fault. While writes wait, a pod that shows
+//! no progress therefore alternates between the two, and whichever one works ends the outage.
 
 use standby_core::Micros;
 
+use super::output::Plan;
 use super::planner::Planner;
 use super::stuck_pods::silent_since;
 use crate::health::connectivity::primary_reaches;
+use crate::health::disk;
+use crate::health::writes::{self, Obstacle};
 use crate::limits;
 use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replacement};
+use crate::rules::Context;
 use crate::rules::rollout::{self, space, trial};
 use crate::spec::last_healthy::Revision;
-use crate::tracker::Writer;
+use crate::tracker::{Tracker, Writer};
 
-/// How long a pod gets to start. It gets longer if it shows no error, because it may be attaching
-/// a volume or replaying a log.
-fn start_timeout_ms(pod: &PodFacts) -> u64 {
-    if pod.waits_on_error() || pod.container.exited {
-        limits::POD_FAILING_MS
-    } else {
+/// How long a pod gets to join the cluster. It gets longer while it shows no error, because it may be
+/// attaching a volume or replaying a log.
+fn start_timeout_ms(facts: &NodeFacts) -> u64 {
+    if facts.is_starting() {
         limits::POD_STUCK_MS
+    } else {
+        limits::POD_FAILING_MS
     }
 }
 
@@ -42,6 +46,7 @@ impl Planner<'_> {
         let has_failed = if let Some(pod) = &facts.pod {
             facts.is_active()
                 && !rollout::is_outdated(observation, name)
+                && !has_joined(observation, name, facts)
                 && self.blocks_writes(name, facts, pod)
         } else {
             // The refusal of another action, such as an expansion, says nothing about the spec.
@@ -79,7 +84,7 @@ impl Planner<'_> {
             && self.blocks_writes(name, facts, pod)
         {
             let problem = match pod.waiting_reason.as_str() {
-                "" => "it has not become healthy",
+                "" => "it shows no progress",
                 reason => reason,
             };
             let why = format!("writes wait, and its new spec does not work ({problem})");
@@ -103,7 +108,7 @@ impl Planner<'_> {
         let is_failing = !pod.waiting_reason.is_empty() || !pod.container.has_started();
         let timeout_ms = match hold {
             Some(trial::Hold::RolledBack(_)) => limits::POD_STUCK_MS,
-            _ => start_timeout_ms(pod),
+            _ => start_timeout_ms(facts),
         };
         rollout::is_not_running(facts)
             && is_failing
@@ -123,46 +128,106 @@ impl Planner<'_> {
         since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))
     }
 
-    /// Whether writes have been waiting for a while, and the pod under trial has had enough time
-    /// to join the cluster.
+    /// Whether writes may be waiting for the pod, and it has had enough time to end that.
     fn blocks_writes(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
         let observation = self.ctx.observation;
-        if facts.never_promoted || has_joined(observation, name, facts) {
-            return false;
-        }
-        let Some(outage_since) = self.outage_since(pod) else {
+        let Some(outage) = &self.ctx.tracker.outage else {
             return false;
         };
         // After a rollback, the next attempt gets more time, or a slow start could never succeed.
         let is_starting_again = observation.cluster.desired_for(name).rolled_back
             && pod.container.running.is_some()
-            && pod.container.terminated.is_empty()
-            && facts.live().is_none();
+            && facts.is_starting();
         let timeout_ms = if is_starting_again {
             limits::TRIAL_RETRY_MS
         } else {
-            start_timeout_ms(pod)
+            start_timeout_ms(facts)
         };
-        self.wait_since(outage_since, limits::TRIAL_OUTAGE_MS)
+        let duration = outage.duration(self.ctx.now);
+        may_block_writes(self.ctx, name, facts)
+            && self
+                .plan
+                .wait_for(duration, tolerated_outage(observation, name, facts))
             && self.wait_since(pod.since.max(pod.host_ready_since), timeout_ms)
     }
+}
 
-    /// Since when writes have been waiting for a primary or a standby. A cluster without a view, or a full
-    /// one that needs the update, has been waiting for as long as `pod` exists.
-    fn outage_since(&self, pod: &PodFacts) -> Option<Micros> {
-        let timers = &self.ctx.tracker.timers;
-        match &self.ctx.observation.recorded {
-            Recorded::Unknown => None,
-            Recorded::Absent => Some(pod.since),
-            Recorded::View(view) => {
-                let without_primary = timers.primary_failed.started_at();
-                let without_standby = timers.standby_missing.started_at().filter(|_| !view.alone);
-                let without_space =
-                    space::writes_await_update(self.ctx.observation).then_some(pod.since);
-                without_primary.or(without_standby).or(without_space)
+/// Follows up on the failed trials of this plan and of earlier ones, and lists those that are excused.
+pub(super) fn assign_blame(
+    tracker: &mut Tracker,
+    observation: &Observation,
+    plan: &mut Plan,
+    now: Micros,
+) {
+    tracker.blame.count_attempts(&plan.actions);
+    for (name, facts) in &observation.nodes {
+        if plan.failed_trials.contains(name) {
+            tracker.blame.accuse(name);
+        }
+        let has_old_spec = facts.is_active() && rollout::is_outdated(observation, name);
+        if !may_block_writes(Context::new(observation, tracker, now), name, facts) {
+            if has_old_spec {
+                tracker.blame.confirm(name);
             }
+        } else if has_old_spec && !facts.is_starting() {
+            let limit = tolerated_outage(observation, name, facts);
+            tracker.blame.old_spec_fails(name, limit, now);
+            plan.requeue_within(limit);
+        }
+        if tracker.blame.excuse(name) {
+            plan.excused_trials.push(name.clone());
         }
     }
+}
+
+/// How long writes wait before a node is held responsible. One that seems to work gets longer.
+fn tolerated_outage(observation: &Observation, name: &str, facts: &NodeFacts) -> Micros {
+    Micros::from_millis(if has_joined(observation, name, facts) {
+        limits::OUTAGE_IDLE_MS
+    } else {
+        limits::TRIAL_OUTAGE_MS
+    })
+}
+
+/// Whether writes have stopped, and another pod for this node might bring them back. That is assumed
+/// whatever the cause, unless the node runs, and the outage is advancing or would last with any spec.
+fn may_block_writes(ctx: Context<'_>, name: &str, facts: &NodeFacts) -> bool {
+    let observation = ctx.observation;
+    let Some(outage) = &ctx.tracker.outage else {
+        return false;
+    };
+    if facts.never_promoted || observation.recorded == Recorded::Unknown {
+        return false;
+    }
+    let runs = |name: &str| match observation.live_by_name(name) {
+        Some(report) => !report.refuses_own_volume(),
+        None => primary_reaches(observation, name),
+    };
+    if !runs(name) {
+        return true;
+    }
+    let (Some(view), Some(_)) = (observation.view(), observation.live_primary()) else {
+        return false;
+    };
+    if writes::obstacle(observation) == Some(Obstacle::Space)
+        && has_joined(observation, name, facts)
+    {
+        return view.primary.name == name && space::is_short_by_spec(observation, name);
+    }
+    let is_sound = |(name, facts): &(&String, &NodeFacts)| {
+        runs(name)
+            && facts.is_active()
+            && !facts.live().is_some_and(|report| report.refuses_view)
+            && !observation.is_fenced(name)
+            && !disk::is_full_or_hung(observation, name)
+    };
+    let needed = if observation.cluster.may_go_alone {
+        1
+    } else {
+        2
+    };
+    outage.recent_progress(ctx.now).is_none()
+        && observation.nodes.iter().filter(is_sound).count() >= needed
 }
 
 /// Whether the node has come as far as it can: the primary reaches it, or it runs and has no other

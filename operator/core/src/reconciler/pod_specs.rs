@@ -6,7 +6,7 @@ use standby_api::v1alpha1::HealthyPodSpec;
 use crate::model::{Observation, PodFacts};
 use crate::plan::Plan;
 use crate::resources::pod::built_from;
-use crate::rules::rollout::is_outdated;
+use crate::rules::rollout::{is_outdated, trial};
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::{NodeImage, ValidatedCluster};
 
@@ -131,7 +131,17 @@ impl PodSpecs {
             let is_own = |name: &&String| cluster.for_node(name).group == spec.group;
             let failed = plan.failed_trials.iter().find(is_own);
             let has_passed = plan.healthy_nodes.iter().any(|name| is_own(&name));
-            if let Some(new) = self.next_entry(spec, has_passed, failed)
+            let works_elsewhere = failed.is_some()
+                && trial::healthy_with_current_spec(observation)
+                    .any(|name| is_own(&name) && Some(name) != failed);
+            let mut next = self.next_entry(spec, has_passed, failed, works_elsewhere);
+            if plan.excused_trials.iter().any(|name| is_own(&name)) {
+                next = next.or_else(|| self.entry_of(spec).cloned());
+                if let Some(next) = &mut next {
+                    (next.rolled_back, next.failed_node) = (None, None);
+                }
+            }
+            if let Some(new) = next
                 && self.entry_of(spec) != Some(&new)
             {
                 self.healthy.retain(|entry| entry.group != spec.group);
@@ -164,6 +174,7 @@ impl PodSpecs {
         spec: &ValidatedCluster,
         has_passed: bool,
         failed: Option<&String>,
+        works_elsewhere: bool,
     ) -> Option<HealthyPodSpec> {
         let is_under_trial = spec.history.last_healthy.is_some();
         if failed.is_some() && !is_under_trial {
@@ -182,7 +193,8 @@ impl PodSpecs {
         }
         let mut entry = failed.and(self.entry_of(spec))?.clone();
         entry.rolled_back = Some(built_from(spec));
-        entry.failed_node.clone_from(&spec.history.failed_node);
+        let later_node = failed.filter(|_| works_elsewhere);
+        entry.failed_node = spec.history.failed_node.as_ref().or(later_node).cloned();
         Some(entry)
     }
 }

@@ -23,6 +23,8 @@ pub struct InterfaceOptions {
     pub(crate) hashed: BTreeMap<&'static str, Value>,
     /// etcd's quota, unless it follows the size of the volume.
     pub(crate) quota_bytes: Option<u64>,
+    /// The quota of each etcd tenant.
+    pub(crate) tenant_quota_bytes: Option<u64>,
     /// The Secret with the password of etcd's root user.
     pub root_password: Option<PasswordSecret>,
 }

@@ -11,13 +11,13 @@ use standby_core::{Micros, View};
 
 use super::condition_builder::build_condition;
 use super::inputs::Inputs;
-use super::outage::{self, out_of_space};
-use super::{refusals, site};
+use super::outage::{self, Verdict};
+use super::{refusals, shortage, site};
 use crate::health::compatibility::mismatches;
-use crate::health::disk;
 use crate::health::primary::refusing_complete_nodes;
+use crate::health::writes::{self, Obstacle};
 use crate::limits;
-use crate::model::{NodeFacts, Observation, PhaseExt};
+use crate::model::{NodeFacts, NodeReport, Observation, PhaseExt};
 use crate::plan::{GroupPlan, ManualAction, Plan, RolloutStep};
 use crate::rules::rollout::trial::{self, Hold};
 use crate::tracker::Impact;
@@ -77,7 +77,8 @@ pub(super) fn conditions(
     let Inputs {
         observation, plan, ..
     } = inputs;
-    let available = with_obstacle(inputs, available(observation, plan), Impact::Writes);
+    let writes = available(inputs);
+    let available = with_obstacle(inputs, writes.clone(), Impact::Writes);
     let safe = safe(observation, plan);
     let ready = match plan.own_group().filter(|_| plan.phase == Phase::Replica) {
         Some(own) => replica_ready(own, healthy),
@@ -106,7 +107,7 @@ pub(super) fn conditions(
         (limit.reason, message)
     });
     let stalled = with_problem(stalled, low_limit);
-    let stalled = with_problem(stalled, outage::needing_intervention(inputs));
+    let stalled = with_outage(inputs, stalled, &writes);
     let spec_error = spec_error.map(|error| (Reason::Invalid, error.to_owned()));
     let reconciling = reconciling(observation, plan, &stalled, &ready);
     [
@@ -186,7 +187,10 @@ fn primary_state_unknown(plan: &Plan) -> bool {
 }
 
 /// `Available`: the cluster accepts writes.
-fn available(observation: &Observation, plan: &Plan) -> State {
+fn available(inputs: Inputs<'_>) -> State {
+    let Inputs {
+        observation, plan, ..
+    } = inputs;
     let Some(view) = observation.view() else {
         return Status::False.because_of_phase(plan);
     };
@@ -199,51 +203,41 @@ fn available(observation: &Observation, plan: &Plan) -> State {
     let Some(primary) = observation.live(&view.primary) else {
         return Status::False.because_of_phase(plan);
     };
-    if let Some((reason, message)) = out_of_space(observation) {
+    if let Some((reason, message)) = shortage::of_primary(inputs) {
         return Status::False.because(reason, message);
     }
     let writes_wait = |reason| Status::False.because(reason, format!("writes wait: {}", plan.why));
-    if !view.can_acknowledge() {
-        return writes_wait(Reason::NoSynchronousNode);
-    }
-    let primary_is_down = matches!(
-        plan.phase,
-        Phase::FailingOver
-            | Phase::SwitchingOver
-            | Phase::Demoting
-            | Phase::Superseded
-            | Phase::Confirming
-            | Phase::FailoverThrottled
-            | Phase::Starting
-            | Phase::FailoverBlocked
-            | Phase::AwaitingManualFailover
-    );
     let name = &view.primary.name;
-    if !primary.serving && matches!(plan.phase, Phase::Healthy | Phase::Alone) {
-        let message = format!("{name} does not accept writes yet: {}", plan.why);
-        return Status::False.because(Reason::from(plan.phase), message);
-    }
-    if primary_is_down || !primary.serving {
-        return Status::False.because_of_phase(plan);
-    }
-    if disk::is_hung(observation, primary) {
-        let message = format!("writes wait: the disk of {name} is hung");
-        return Status::False.because(Reason::DiskHung, message);
-    }
-    // Every write waits briefly, so only a lasting stall counts.
-    let threshold = Micros::from_millis(limits::SUSPICION_REPORTED_AFTER_MS);
-    let is_stalled = primary
-        .stall
-        .as_ref()
-        .is_some_and(|stall| stall.waiting >= threshold);
-    if plan.phase == Phase::ReplacingSynchronous && is_stalled {
-        return writes_wait(Reason::SynchronousNodeFailed);
+    match writes::obstacle(observation) {
+        Some(Obstacle::NoStandby) => return writes_wait(Reason::NoSynchronousNode),
+        Some(Obstacle::Primary) if matches!(plan.phase, Phase::Healthy | Phase::Alone) => {
+            let message = format!("{name} does not accept writes yet: {}", plan.why);
+            return Status::False.because(Reason::from(plan.phase), message);
+        }
+        _ if plan.phase.stops_primary() => return Status::False.because_of_phase(plan),
+        Some(Obstacle::Primary | Obstacle::Space) => return Status::False.because_of_phase(plan),
+        Some(Obstacle::HungDisk) => {
+            let message = format!("writes wait: the disk of {name} is hung");
+            return Status::False.because(Reason::DiskHung, message);
+        }
+        Some(Obstacle::Replication) if is_wait_noticeable(inputs, primary) => {
+            return writes_wait(Reason::SynchronousNodeFailed);
+        }
+        Some(Obstacle::Replication) | None => {}
     }
     if primary.storage.mirroring {
         let message = "the cluster follows another etcd, and refuses writes until its cutover";
         return Status::False.because(BackupReason::Mirroring, message);
     }
     Status::True.because(Reason::AcceptsWrites, format!("{name} accepts writes"))
+}
+
+/// Whether writes have waited for longer than it usually takes to replace a standby.
+fn is_wait_noticeable(inputs: Inputs<'_>, primary: &NodeReport) -> bool {
+    let stall = primary.stall.as_ref().map(|stall| stall.waiting);
+    let outage = inputs.tracker.outage.as_ref();
+    let outage = outage.map(|outage| outage.duration(inputs.moment.now));
+    stall.max(outage) >= Some(Micros::from_millis(limits::SUSPICION_REPORTED_AFTER_MS))
 }
 
 /// `Safe`: losing the primary or its host now would lose no acknowledged write.
@@ -457,6 +451,24 @@ fn stalled(inputs: Inputs<'_>) -> State {
     Status::False.because(Reason::Progressing, "no manual intervention is needed")
 }
 
+/// Adds the verdict on an outage. `writes` is the state of `Available`, going by the nodes alone.
+fn with_outage(inputs: Inputs<'_>, stalled: State, writes: &State) -> State {
+    let verdict = match (writes.status, writes.reason.parse()) {
+        (Status::False, Ok(reason)) => outage::verdict(inputs, reason, &writes.message),
+        (Status::Unknown, _) => Some(Verdict::Waiting(writes.message.clone())),
+        _ => None,
+    };
+    match verdict {
+        Some(Verdict::Stalled(reason, mut sentences)) => {
+            sentences.retain(|sentence| !stalled.message.contains(sentence));
+            let problem = (!sentences.is_empty()).then(|| (reason, sentences.join("; ")));
+            with_problem(stalled, problem)
+        }
+        Some(Verdict::Waiting(message)) if !stalled.is_true() => State { message, ..stalled },
+        _ => stalled,
+    }
+}
+
 /// An invalid spec, a refused object or an unsuitable node stalls the cluster regardless of its
 /// phase. If it is stalled already, that reason comes first.
 fn with_problem(stalled: State, problem: Option<(impl Display, String)>) -> State {
@@ -489,7 +501,7 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &
         return Status::True.because(HealthReason::ReplacingVolumes, progress);
     }
     let is_settled = matches!(plan.phase, Phase::Healthy | Phase::Alone)
-        && (ready.is_true() || out_of_space(observation).is_some());
+        && (ready.is_true() || writes::obstacle(observation) == Some(Obstacle::Space));
     let is_idle = plan.deferred.is_empty()
         && plan
             .actions

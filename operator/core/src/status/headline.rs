@@ -5,8 +5,7 @@ use standby_api::v1alpha1::reasons::{Phase, StorageReason};
 use super::conditions::standby_shortfall;
 use super::fields::truncate;
 use super::inputs::Inputs;
-use super::outage::out_of_space;
-use super::{refusals, site, storage};
+use super::{refusals, shortage, site, storage};
 use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
@@ -33,7 +32,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Healthy | Phase::Alone | Phase::Replica if expired.is_some() => {
             "Waiting for user action: a certificate has expired"
         }
-        Phase::Healthy if out_of_space(inputs.observation).is_some() => {
+        Phase::Healthy if shortage::of_primary(inputs).is_some() => {
             "Writes are refused: out of space"
         }
         Phase::Healthy if inputs.observation.cluster.desired.rolled_back => {

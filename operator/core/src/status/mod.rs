@@ -21,6 +21,7 @@ mod relay;
 mod requests;
 mod routes;
 mod scrubs;
+mod shortage;
 mod site;
 mod storage;
 

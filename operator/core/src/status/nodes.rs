@@ -98,7 +98,11 @@ pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).
-fn check_health(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> Result<&'static str, String> {
+pub(super) fn check_health(
+    inputs: Inputs<'_>,
+    name: &str,
+    facts: &NodeFacts,
+) -> Result<&'static str, String> {
     let observation = inputs.observation;
     if let Some(held) = facts.held.as_ref().filter(|_| facts.live().is_none()) {
         return Err(held.to_string());

@@ -1,160 +1,123 @@
-//! Outages in which no primary has failed, and which of them the operator cannot end by itself.
+//! Decides whether an outage is stalled: it is after a minute, unless something is advancing.
+//!
+//! That decision knows no causes. The message repeats what the nodes and Kubernetes report, and a cause
+//! that the operator recognizes only adds a remedy.
 
 use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_core::Micros;
 
 use super::inputs::Inputs;
-use crate::health::connectivity::{is_resyncing, primary_reaches};
+use super::nodes::check_health;
+use super::shortage::{self, Remedy};
+use crate::health::writes::{self, Obstacle};
 use crate::limits;
-use crate::model::{Action, NodeReport, Observation, PodFacts};
-use crate::plan::RolloutStep;
-use crate::rules::rollout::{self, trial};
+use crate::model::{NodeFacts, NodeReport};
+use crate::tracker::Outage;
 
-/// The reason and the remedy for `Stalled`, if the cluster takes no writes and is not being repaired.
-pub(super) fn needing_intervention(inputs: Inputs<'_>) -> Option<(Reason, String)> {
-    missing_standby(inputs)
-        .or_else(|| full_store(inputs))
-        .or_else(|| failing_first_pod(inputs))
+/// What `Stalled` says about an outage.
+pub(super) enum Verdict {
+    /// It is advancing or has only just begun, as the message says.
+    Waiting(String),
+    /// The reason, and the sentences of the message.
+    Stalled(Reason, Vec<String>),
 }
 
-fn has_lasted(inputs: Inputs<'_>, since: Micros, limit_ms: u64) -> bool {
-    inputs.moment.now.since(since) >= Micros::from_millis(limit_ms)
+/// Evaluates the outage, if there is one. `reason` and `summary` are those of `Available`.
+pub(super) fn verdict(inputs: Inputs<'_>, reason: Reason, summary: &str) -> Option<Verdict> {
+    let outage = inputs.tracker.outage.as_ref()?;
+    let primary = inputs.observation.live_primary();
+    let shortage = primary.and_then(|primary| shortage::remedy(inputs, primary));
+    // Nothing can make room that the spec does not grant, so there is no need to wait.
+    let needs_edit = matches!(shortage, Some(Remedy::EditSpec(_)));
+    if let Some(progress) = progress(inputs, outage).filter(|_| !needs_edit) {
+        return Some(Verdict::Waiting(progress));
+    }
+    let mut sentences = vec![summary.to_owned()];
+    let (reason, remedies) = remedies(inputs, reason);
+    let causes = causes(inputs).filter(|(_, cause)| !summary.contains(cause));
+    let causes = causes.map(|(name, cause)| format!("{name}: {cause}"));
+    let is_young = outage.idle(inputs.moment.now) < Micros::from_millis(limits::OUTAGE_IDLE_MS);
+    if is_young && !needs_edit {
+        sentences.extend(causes);
+        return Some(Verdict::Waiting(sentences.join("; ")));
+    }
+    // A long message is cut off, so the remedies come first.
+    let is_paused = inputs.plan.withheld.is_some();
+    sentences.extend(is_paused.then(|| "the cluster is paused".to_owned()));
+    sentences.extend(remedies.into_iter().chain(causes));
+    Some(Verdict::Stalled(reason, sentences))
 }
 
-/// Writes have long waited for a standby, and no node is on its way to become one.
-fn missing_standby(inputs: Inputs<'_>) -> Option<(Reason, String)> {
+/// Names what is advancing, if anything is.
+fn progress(inputs: Inputs<'_>, outage: &Outage) -> Option<String> {
+    let now = inputs.moment.now;
+    if let Some(progress) = outage.recent_progress(now) {
+        return Some(progress.to_owned());
+    }
+    let mut nodes = inputs.observation.nodes.iter();
+    if let Some((name, _)) = nodes.find(|(name, facts)| {
+        facts.live().is_some_and(NodeReport::needs_larger_volume) && inputs.plan.expands(name)
+    }) {
+        return Some(format!("the volume of {name} is being expanded"));
+    }
+    // A start shows no figures, and each new pod would begin another, so all share one timeout.
+    let limit = Micros::from_millis(limits::POD_STUCK_MS);
+    let is_new = |facts: &NodeFacts| {
+        let created_at = facts.pod.as_ref().and_then(|pod| pod.created_at);
+        let age = created_at.map(|at| inputs.moment.wall.duration_since(at));
+        age.is_none_or(|age| age.as_micros() < i128::from(limit.0))
+    };
+    let mut nodes = inputs.observation.nodes.iter();
+    let starting = nodes.find(|(_, facts)| facts.is_starting() && is_new(facts));
+    let (name, _) = starting.filter(|_| outage.idle(now) < limit)?;
+    Some(format!("{name} is starting"))
+}
+
+/// What is wrong with each node, apart from a shortage that `Available` has named.
+fn causes(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, String)> {
     let observation = inputs.observation;
-    let since = inputs.tracker.timers.standby_missing.started_at()?;
-    let primary = &observation.view()?.primary.name;
-    let mut names = Vec::new();
-    let mut limit_ms = limits::POD_FAILING_MS;
-    for (name, facts) in &observation.nodes {
-        if name == primary {
-            continue;
-        }
-        let follows = primary_reaches(observation, name) || is_resyncing(observation, name);
-        if follows && !observation.is_fenced(name) {
-            return None;
-        }
-        // A pod without an error may still start, and one under trial will be rolled back.
-        let is_failing = facts.active_pod().is_some_and(PodFacts::waits_on_error)
-            && !trial::is_under_trial(observation, name, facts);
-        if !is_failing && !facts.is_host_down() {
-            limit_ms = limits::POD_STUCK_MS;
-        }
-        names.push(name.as_str());
-    }
-    (!names.is_empty() && has_lasted(inputs, since, limit_ms)).then(|| {
-        let names = names.join(" or ");
-        let message = format!("writes wait for a standby: bring back {names}, or add a node");
-        (Reason::NoSynchronousNode, message)
-    })
+    let is_full = writes::obstacle(observation) == Some(Obstacle::Space);
+    let primary = observation.view().map(|view| &view.primary.name);
+    let nodes = observation.nodes.iter();
+    nodes
+        .filter(move |(name, _)| !is_full || Some(*name) != primary)
+        .filter_map(move |(name, facts)| Some((name, check_health(inputs, name, facts).err()?)))
 }
 
-/// A new cluster has long waited for a pod that does not start.
-fn failing_first_pod(inputs: Inputs<'_>) -> Option<(Reason, String)> {
-    if inputs.plan.phase != Phase::AwaitingNodes {
-        return None;
+/// The reason for `Stalled`, and the remedies that the message of `Available` lacks.
+fn remedies(inputs: Inputs<'_>, reason: Reason) -> (Reason, Vec<String>) {
+    let observation = inputs.observation;
+    if inputs.plan.phase == Phase::AwaitingNodes {
+        let remedy = "correct the spec, or what `kubectl describe pod` reports";
+        return (Reason::NodesNotHealthy, vec![remedy.to_owned()]);
     }
-    inputs.observation.nodes.iter().find_map(|(name, facts)| {
-        let pod = facts.active_pod().filter(|pod| pod.waits_on_error())?;
-        has_lasted(inputs, pod.since, limits::POD_STUCK_MS).then(|| {
-            let message = format!(
-                "{name} does not start ({}): correct the spec, or what `kubectl describe pod {name}` reports",
-                pod.waiting_reason
-            );
-            (Reason::NodesNotHealthy, message)
-        })
-    })
-}
-
-/// The primary is out of space, and neither an expansion nor a rolling update is about to give it more.
-fn full_store(inputs: Inputs<'_>) -> Option<(Reason, String)> {
-    let Inputs {
-        observation,
-        plan,
-        tracker,
-        ..
-    } = inputs;
-    let (reason, message) = out_of_space(observation)?;
-    let primary = observation.live_primary()?;
-    let name = &primary.node.name;
-    if plan.withheld.is_some() {
-        return Some((reason, format!("{message}; the cluster is paused")));
-    }
-    // A primary that is on its way out says nothing about the next one.
-    if observation.node(name)?.active_pod().is_none() || is_expanding(inputs, primary) {
-        return None;
-    }
-    if !rollout::due(observation, name).is_some_and(|due| due.makes_room) {
-        return Some((reason, message));
-    }
-    let RolloutStep::Waiting { why, .. } = &plan.rollout else {
-        return None;
+    let lacks_standby = inputs.tracker.timers.standby_missing.started_at().is_some()
+        || reason == Reason::SynchronousNodeFailed;
+    let Some(view) = observation.view().filter(|_| lacks_standby) else {
+        return (reason, Vec::new());
     };
-    let is_stuck = match &tracker.rollout_blocked_on {
-        Some(blocked) => has_lasted(inputs, blocked.since, limits::POD_STUCK_MS),
-        None => matches!(plan.phase, Phase::Healthy | Phase::Alone),
-    };
-    is_stuck.then(|| {
-        (
-            reason,
-            format!("{message}; the update that makes room is blocked: {why}"),
-        )
-    })
-}
-
-/// Whether the primary needs a larger volume, and is getting one. That may take a remount, which follows
-/// the timeout of the online resize.
-fn is_expanding(inputs: Inputs<'_>, primary: &NodeReport) -> bool {
-    let name = &primary.node.name;
-    let is_planned =
-        inputs.plan.actions.iter().any(
-            |planned| matches!(&planned.action, Action::ExpandPvc { node, .. } if node == name),
-        );
-    let pvc = inputs
-        .observation
-        .node(name)
-        .and_then(|facts| facts.pvc.as_ref());
-    let since = inputs.tracker.volume_sizes.unchanged_since(name);
-    let is_under_way = pvc.is_some_and(|pvc| pvc.capacity_bytes < pvc.requested_bytes)
-        && since.is_some_and(|since| !has_lasted(inputs, since, 2 * limits::FILE_SYSTEM_RESIZE_MS));
-    primary.needs_larger_volume() && (is_planned || is_under_way)
-}
-
-/// The reason and message if the primary rejects writes for lack of space.
-pub(super) fn out_of_space(observation: &Observation) -> Option<(Reason, String)> {
-    let primary = observation.live_primary()?;
-    let name = &primary.node.name;
-    let profile = observation.cluster.profile();
-    let (reason, problem, advice) = if primary.disk_full {
-        let state = if primary.storage.inodes_low {
-            "is out of inodes"
-        } else {
-            "is full"
-        };
-        let problem = format!("the disk of {name} {state}");
-        let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
-        let advice = if pvc.is_some_and(|pvc| pvc.shares_file_system(primary.disk_total_bytes)) {
-            Some("free space on the larger file system that its volume shares")
-        } else {
-            profile.disk_full_advice
-        };
-        (Reason::DiskFull, problem, advice)
-    } else if let Some(limit) = primary.memory_full {
-        let mib = limit >> 20;
-        let problem =
-            format!("the keys on {name} fill their share of its memory limit of {mib} MiB");
-        let advice = "raise spec.resources.limits.memory, or delete unneeded keys, then compact";
-        (Reason::MemoryFull, problem, Some(advice))
-    } else if primary.quota_reached {
-        let problem = format!("the database on {name} has reached its quota");
-        (Reason::QuotaReached, problem, profile.quota_advice)
+    let mut remedies = Vec::new();
+    let mut missing = Vec::new();
+    let followers = observation.nodes.iter();
+    for (name, facts) in followers.filter(|(name, _)| **name != view.primary.name) {
+        let full = facts.live().filter(|report| report.disk_full);
+        match full.and_then(|report| shortage::remedy(inputs, report)) {
+            Some(remedy) => remedies.push(format!("{name} needs space: {}", remedy.text())),
+            None if observation.is_fenced(name) => remedies.push(format!("unfence {name}")),
+            None => missing.push(name.as_str()),
+        }
+    }
+    if !missing.is_empty() {
+        remedies.push(format!(
+            "bring back {}, or add a node",
+            missing.join(" or ")
+        ));
+    }
+    let is_full = writes::obstacle(observation) == Some(Obstacle::Space);
+    let reason = if is_full {
+        reason
     } else {
-        return None;
+        Reason::NoSynchronousNode
     };
-    let advice = advice
-        .map(|advice| format!("; {advice}"))
-        .unwrap_or_default();
-    Some((reason, format!("writes are refused: {problem}{advice}")))
+    (reason, remedies)
 }

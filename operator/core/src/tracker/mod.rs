@@ -1,12 +1,14 @@
 //! In-memory state that the planner carries from one reconcile to the next. It is lost when another
 //! operator takes over, which costs time or status detail but never safety.
 
+mod blame;
 mod blocked_rollout;
 mod bypassed_hosts;
 mod certificates;
 mod committed;
 mod failover;
 mod forwarders;
+mod outage;
 mod read_leases;
 mod refusals;
 mod replicas;
@@ -22,12 +24,14 @@ use standby_api::reasons::{Fault, Phase};
 use standby_api::v1alpha1::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
+use self::blame::Blame;
 pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::bypassed_hosts::BypassedHosts;
 use self::certificates::Certificates;
 use self::committed::{Committed, loss_approved_after};
 pub use self::failover::Failover;
 use self::forwarders::Forwarders;
+pub(crate) use self::outage::Outage;
 use self::read_leases::ReadLeases;
 pub(crate) use self::refusals::Refusal;
 pub use self::refusals::{Impact, Refusals, Route, Writer};
@@ -95,6 +99,9 @@ pub struct Tracker {
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
     /// Since when each PVC has been `Lost`, by its UID.
     pub(crate) lost_pvcs: BTreeMap<String, Micros>,
+    /// Set while a cluster that should take writes takes none.
+    pub(crate) outage: Option<Outage>,
+    pub(crate) blame: Blame,
     pub(crate) bypassed_hosts: BypassedHosts,
     pub(crate) certificates: Certificates,
     pub(crate) committed: Committed,
@@ -114,6 +121,7 @@ impl Tracker {
         self.observe_adopted_views(observation);
         self.forwarders.observe(observation);
         self.trials.observe(observation);
+        self.blame.observe(observation, now);
         self.refusals
             .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);
@@ -176,6 +184,7 @@ impl Tracker {
             .fold(self.highest_acknowledged, Index::max);
         self.replicas.restore(status, moment);
         self.certificates.restore(status);
+        self.outage = Outage::restore(status, moment);
         let mut reasons = status.conditions.iter().map(|condition| &condition.reason);
         let is_hibernated = reasons.any(|reason| reason == Phase::Hibernated.as_str());
         let epoch = status.epoch.filter(|_| is_hibernated);

@@ -117,7 +117,7 @@ impl Trials {
     }
 
     /// Starts and ends trials according to the pod replacements among `actions`. Returns the nodes
-    /// whose trial has proved that the current spec is bad.
+    /// on which the current spec has failed, although they had worked before.
     pub(crate) fn record(
         &mut self,
         observation: &Observation,
@@ -127,7 +127,9 @@ impl Trials {
         let ended = self
             .0
             .extract_if(.., |_, trial| trial.has_ended(observation));
-        let mut ended: Vec<Trial> = ended.map(|(_, trial)| trial).collect();
+        // A rollback was reported when it began.
+        let ended = ended.map(|(_, trial)| trial);
+        let mut ended: Vec<Trial> = ended.filter(|trial| !trial.is_rolling_back).collect();
         for planned in actions {
             let Action::DeletePod {
                 node,

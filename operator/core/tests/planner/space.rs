@@ -103,6 +103,38 @@ fn a_full_store_does_not_wait_for_the_resync_of_the_pod_under_trial() {
     );
 }
 
+/// With `memory.high`, a node always reports a lower limit than its spec has.
+#[test]
+fn an_update_is_urgent_only_if_it_exceeds_the_memory_limit_of_the_old_spec() {
+    for (new, is_urgent) in [(2 * GIB, false), (3 * GIB, true)] {
+        let mut observation = healthy();
+        let desired = &mut observation.cluster.desired;
+        (desired.built_from, desired.last_healthy) = ("new".into(), Some(TEMPLATE.into()));
+        desired.limits.memory = Some(2 * GIB);
+        desired.earlier_limits = [(TEMPLATE.into(), desired.limits)].into();
+        desired.limits.memory = Some(new);
+        for serial in 1..=3 {
+            let report = observation.report_of(serial);
+            (report.quota_reached, report.memory_full) = (true, Some(GIB));
+        }
+        observation.lose(3);
+        observation.report_of(1).peers.pop();
+        let step = planned(&observation).rollout;
+        let replaces = matches!(step, RolloutStep::Replace { .. });
+        assert_eq!(replaces, is_urgent, "{step:?}");
+    }
+}
+
+#[test]
+fn a_healthy_node_proves_no_spec_while_writes_are_refused() {
+    let mut observation = healthy();
+    let desired = &mut observation.cluster.desired;
+    (desired.built_from, desired.last_healthy) = ("new".into(), Some(TEMPLATE.into()));
+    observation.pod_of(3).built_from = Some("new".into());
+    observation.report_of(1).quota_reached = true;
+    assert_eq!(planned(&observation).healthy_nodes, [""; 0]);
+}
+
 fn with_volumes(size: u64) -> Observation {
     let mut observation = healthy();
     observation.cluster.desired.storage_bytes = size;
@@ -225,7 +257,7 @@ fn no_pod_is_deleted_for_a_memory_limit_that_its_keys_do_not_fit() {
         let desired = &mut observation.cluster.desired;
         desired.built_from = "new".into();
         desired.last_healthy = Some(TEMPLATE.into());
-        desired.memory_limit_bytes = Some(new_limit);
+        desired.limits.memory = Some(new_limit);
         for serial in 1..=3 {
             let storage = &mut observation.report_of(serial).storage;
             storage.memory_needed_bytes = 2 * GIB;

@@ -44,6 +44,7 @@ fn writes_wait_for_a_trial_as_long_as_its_start_may_take() {
         observation.fail_to_start(2, "");
         let pod = observation.pod_of(2);
         (pod.built_from, pod.waiting_reason) = (Some("new".into()), reason.into());
+        pod.ready = false;
         pod.container = Container {
             running: is_retry.then(|| "c-2".into()),
             ..Container::default()

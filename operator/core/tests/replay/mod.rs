@@ -10,6 +10,7 @@ mod forwarding;
 mod groups;
 mod lifecycle;
 mod lost_volumes;
+mod outages;
 mod protection;
 mod rebuilds;
 mod rollouts;

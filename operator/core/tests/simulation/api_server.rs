@@ -340,6 +340,9 @@ impl Sim {
 
     /// The dry run of the successor of the node's pod, which the quotas still count.
     fn check_replacement(&self, node: &str, revision: Revision) -> Result<(), String> {
+        if let Some(why) = self.missing_user_secret(self.spec().for_node(node).at(revision)) {
+            return Err(format!("pod {node} is kept: {why}"));
+        }
         let new = pod(self.spec().for_node(node).at(revision), node, None);
         let new = new.spec.expect("a pod spec");
         match self.admit_pod(node, revision) {

@@ -102,6 +102,8 @@ impl Sim {
                 .map(|_| self.pods.get(name).map_or(self.now(), |pod| pod.since)),
             schedulable_elsewhere: self.free_host().is_some(),
             lost: pvc.lost,
+            volume_host_cordoned: home
+                .is_some_and(|host| matches!(self.hosts[host], Host::Cordoned | Host::Expiring)),
             requested_bytes: pvc.bytes,
             capacity_bytes: volume.map_or(0, |_| self.file_system_bytes(name)),
             resize_pending_since: pvc.pending_resize.map(|(_, since)| since),
@@ -232,6 +234,7 @@ impl Sim {
                     Some(_) => 0,
                     None => u32::try_from(self.store.data * 100 / self.quota_bytes(name)).ok()?,
                 },
+                tenant_full: self.is_tenant_full(name),
                 memory_needed_bytes: self.store.memory,
                 memory_limit_bytes: pod.memory_limit,
                 scrub: Some(disk.scrub.clone()),

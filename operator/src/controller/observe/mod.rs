@@ -175,6 +175,7 @@ pub fn nodes(
                 seen.held_since(format!("expiring/{}", facts.uid), expires, now);
             let cluster_id = pvc.annotations().get(names::ANNOTATION_CLUSTER_ID);
             let node = nodes.entry(name).or_default();
+            facts.volume_host_cordoned = object.as_deref().is_some_and(|host| cordons(host, &[]));
             node.pvc_created_for_cluster = cluster_id.is_some_and(|id| id == uid);
             node.never_promoted = meta::is_never_promoted(pvc.labels());
             node.held = held_by_finalizers("PVC", &*pvc, seen, now);
@@ -273,6 +274,7 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         volume_host: HostFacts::Unknown,
         host_expiring_since: None,
         schedulable_elsewhere: false,
+        volume_host_cordoned: false,
         lost: pvc
             .status
             .as_ref()

@@ -111,7 +111,9 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn a_full_tenant_cannot_grow() {
     let f = Fixture::with_tenants(machine(), QUOTA, LARGE_STORE);
+    assert!(!f.node.has_full_tenant());
     let (_, text) = f.fill("a/", 5_000).await;
+    assert!(f.node.has_full_tenant());
     let (used, _) = f.node.tenant_figures("a").unwrap();
     let expected = format!(
         "database space exceeded: the user \"a\" uses {used} bytes of its quota of {QUOTA}"

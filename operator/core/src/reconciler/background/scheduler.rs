@@ -165,6 +165,11 @@ impl Reconciler {
         facts: &BackupFacts,
         moment: Moment,
     ) -> (StandbyClusterStatus, BackupPlan) {
+        if let Some(outage) = &mut self.tracker.outage
+            && facts.is_restoring(moment.wall)
+        {
+            outage.note_progress("the data is being restored".to_owned(), moment.now);
+        }
         let previous = self.status.clone();
         let mut status = self.update_status(round, moment);
         let Some(cluster) = self.spec.cluster() else {

@@ -21,4 +21,6 @@ pub(crate) use availability::{
 pub(crate) use due::{Due, due, is_due, is_outdated};
 pub use step::RolloutStep;
 pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};
-pub(crate) use volumes::{check_class_change, check_data_fits, in_other_class};
+pub(crate) use volumes::{
+    check_class_change, check_data_fits, in_other_class, in_replacement_order,
+};

@@ -1,8 +1,9 @@
-//! Compares a node's quota and memory limit with those of the current spec.
+//! Compares a node's quotas and memory limit with those of the current spec.
 
 use standby_api::reasons::ConditionReason;
 
-use crate::model::Observation;
+use super::due::is_outdated;
+use crate::model::{Limits, NodeReport, Observation};
 use crate::spec::interface::default_quota;
 
 /// A limit of the current spec that the data does not fit.
@@ -32,40 +33,69 @@ impl LowLimit {
     }
 }
 
-/// The quota of an outdated pod and that of its successor, if the pod's spec is known.
-fn quota_change(observation: &Observation, name: &str) -> Option<(u64, u64)> {
+/// The limits of the spec that the pod `name` was built from, if that is an earlier one that is known.
+fn old_limits<'a>(observation: &'a Observation, name: &str) -> Option<&'a Limits> {
+    let built_from = observation
+        .any_node(name)?
+        .pod
+        .as_ref()?
+        .built_from
+        .as_ref()?;
     let desired = observation.cluster.desired_for(name);
-    let facts = observation.any_node(name)?;
-    let old = desired
-        .earlier_quotas
-        .get(facts.pod.as_ref()?.built_from.as_ref()?)?;
-    let default = default_quota(facts.live()?.disk_total_bytes);
-    Some((
-        old.unwrap_or(default),
-        desired.quota_bytes.unwrap_or(default),
-    ))
+    desired.earlier_limits.get(built_from)
 }
 
-/// Whether the node has reached a limit that the current spec raises, or may raise for all that is known.
+/// The quota that `limits` give the node of `report`.
+fn quota(limits: &Limits, report: &NodeReport) -> u64 {
+    let default = || default_quota(report.disk_total_bytes);
+    limits.quota.unwrap_or_else(default)
+}
+
+/// Whether `to` is higher than `from` in the limit that the node of `report` has reached.
+fn has_more_room(report: &NodeReport, from: &Limits, to: &Limits) -> bool {
+    match (report.memory_full, from.memory, to.memory) {
+        (Some(_), from, None) => from.is_some(),
+        // The kernel rounds a limit down to whole pages, so this compares mebibytes.
+        (Some(reported), from, Some(to)) => to >> 20 > from.unwrap_or(reported) >> 20,
+        (None, ..) if report.quota_reached => quota(to, report) > quota(from, report),
+        (None, ..) => {
+            let unlimited = |limits: &Limits| limits.tenant_quota.unwrap_or(u64::MAX);
+            report.storage.tenant_full && unlimited(to) > unlimited(from)
+        }
+    }
+}
+
+/// Whether the node or one of its tenants has reached a limit that the current spec raises. If the
+/// pod's spec is unknown, any spec may raise the quota of a full store.
 pub(crate) fn is_raised_for(observation: &Observation, name: &str) -> bool {
     let report = observation.live_by_name(name);
-    let (Some(report), Some(pod)) = (
-        report.filter(|report| report.quota_reached),
-        observation.pod(name),
-    ) else {
+    let Some(report) = report.filter(|_| is_outdated(observation, name)) else {
         return false;
     };
+    let new = &observation.cluster.desired_for(name).limits;
+    match (old_limits(observation, name), report.memory_full) {
+        (Some(old), _) => has_more_room(report, old, new),
+        (None, Some(old)) => new.memory.is_none_or(|new| new >> 20 > old >> 20),
+        (None, None) => report.quota_reached,
+    }
+}
+
+/// Whether the node has the current spec, and is full although it might not be with the last healthy
+/// one. That has a higher limit, or the keys fit the memory of a node that still runs with it.
+pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
     let desired = observation.cluster.desired_for(name);
-    if pod.built_from.as_ref() == Some(&desired.built_from) {
+    let report = observation.live_by_name(name);
+    let Some(report) = report.filter(|_| !is_outdated(observation, name)) else {
         return false;
-    }
-    match report.memory_full {
-        // The kernel rounds a limit down to whole pages, so this compares mebibytes.
-        Some(old) => desired
-            .memory_limit_bytes
-            .is_none_or(|new| new >> 20 > old >> 20),
-        None => quota_change(observation, name).is_none_or(|(old, new)| new > old),
-    }
+    };
+    let old = desired.last_healthy.as_ref();
+    let old = old.and_then(|hash| desired.earlier_limits.get(hash));
+    let keys_fit = |other: &NodeReport| {
+        other.memory_full.is_none() && is_outdated(observation, &other.node.name)
+    };
+    report.quota_reached
+        && (old.is_some_and(|old| has_more_room(report, &desired.limits, old))
+            || (report.memory_full.is_some() && observation.live_reports().any(keys_fit)))
 }
 
 /// Whether the primary refuses writes at a limit that the current spec raises.
@@ -76,8 +106,10 @@ pub(crate) fn writes_await_update(observation: &Observation) -> bool {
 
 /// The limit that the current spec would lower to less than the node needs, if there is one.
 pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<LowLimit> {
-    let storage = &observation.any_node(name)?.live()?.storage;
-    if let Some(new) = observation.cluster.desired_for(name).memory_limit_bytes
+    let report = observation.any_node(name)?.live()?;
+    let storage = &report.storage;
+    let limits = &observation.cluster.desired_for(name).limits;
+    if let Some(new) = limits.memory
         && storage.memory_limit_bytes.is_none_or(|old| new < old)
         && new < storage.memory_needed_bytes
     {
@@ -89,7 +121,8 @@ pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<LowLi
     }
     // The files may hold compacted data, which the quota ignores. A trial is exact, so it decides
     // unless it would run on the primary.
-    let (old, new) = quota_change(observation, name)?;
+    let old = quota(old_limits(observation, name)?, report);
+    let new = quota(limits, report);
     let is_only_node = observation.cluster.wanted == [name] && observation.view_needs(name);
     (is_only_node && new < old && new <= storage.data_bytes).then(|| {
         LowLimit::quota(&format!(

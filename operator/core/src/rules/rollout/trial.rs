@@ -3,21 +3,21 @@
 //! # The model
 //!
 //! A cluster, and each of its replica groups, has two pod specs. The *current spec* is the one that
-//! its pods should have. The *last healthy spec* is the most recent one with which a node has
-//! become healthy. As long as the two are the same, there is no trial.
+//! its pods should have. The *last healthy spec* is the most recent one that has been *proved*: a node
+//! was healthy with it while the cluster took writes. As long as the two are the same, there is no trial.
 //!
 //! When they differ, the rolling update replaces one pod with a pod of the current spec. That pod
 //! is *under trial*. Meanwhile the other working pods are *held*, which means that they are not
 //! updated, and any other pod that must be created is built from the last healthy spec. A bad spec
 //! therefore takes down at most one working node. A trial has three possible outcomes:
 //!
-//! - The node becomes healthy. The current spec is recorded as the last healthy one, and the
-//!   rolling update continues.
+//! - The node becomes healthy, and the rolling update continues. The current spec is recorded as the
+//!   last healthy one once the cluster takes writes, which a full store does only after a switchover.
 //! - The node does not become healthy, but writes continue. Its pod stays for the administrator to
 //!   inspect, and the rolling update waits for it or for a newer spec.
-//! - The node does not become healthy and writes are waiting, or the API server refuses its pod.
-//!   The pod is recreated from the last healthy spec, and the current spec is *rolled back*: no
-//!   working pod gets it until the user changes it or requests a restart.
+//! - Writes have stopped and the pod shows no progress, or the API server refuses it. The pod is
+//!   recreated from the last healthy spec. Unless something else is to blame, the current spec is
+//!   *rolled back*: no working pod gets it until the user changes it or requests a restart.
 //!
 //! A spec that has passed can still fail on a later node, whose host or quota has no room for it. The
 //! *previous spec* is therefore kept until the update is over. If writes wait for such a node, the trial
@@ -38,6 +38,7 @@
 //! | `rules/rollout/due.rs` | Chooses the spec for the replacement of a pod |
 //! | `plan/trials.rs` | Gives a pod that does not work the other spec |
 //! | `tracker/trials.rs` | Remembers which node is under trial while its pod is being replaced |
+//! | `tracker/blame.rs` | Decides whether a failed trial was the fault of the spec |
 //! | `reconciler/pod_specs.rs` | Records the outcomes in the status, where a new leader finds them |
 //! | `spec/last_healthy.rs` | Turns a recorded spec back into settings for pods |
 //! | `reconciler/fleet.rs` | Decides which cluster gets a slot |
@@ -46,7 +47,8 @@
 use super::availability::{Serving, is_not_running};
 use super::space::{self, LowLimit};
 use crate::health::connectivity::is_resyncing;
-use crate::model::{DesiredResources, GroupName, NodeFacts, Observation};
+use crate::health::writes;
+use crate::model::{DesiredResources, GroupName, NodeFacts, NodeReport, Observation};
 
 /// Why a pod does not get the current spec yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +116,7 @@ fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) ->
     pod.is_some_and(|pod| pod.built_from.as_ref() == current)
 }
 
-/// Checks that a node works well enough to prove that the spec of its pod is good.
+/// Checks that a node works, and would take writes as the primary.
 fn check_healthy(observation: &Observation, name: &str, facts: &NodeFacts) -> Result<(), String> {
     let report = facts.live();
     if facts.never_promoted {
@@ -126,12 +128,7 @@ fn check_healthy(observation: &Observation, name: &str, facts: &NodeFacts) -> Re
     }
     let serving = Serving::of(observation).ok_or("the primary is not in its role")?;
     serving.check_stable(name)?;
-    if let (Some(report), Some(primary)) = (report, observation.live_primary())
-        && let Some(shortage) = report.lacks_space_unlike(primary)
-    {
-        return Err(shortage);
-    }
-    Ok(())
+    report.and_then(NodeReport::shortage).map_or(Ok(()), Err)
 }
 
 /// The nodes that are healthy with the current spec. In a reopened trial, only its node counts.
@@ -147,20 +144,33 @@ pub(crate) fn healthy_with_current_spec(
     nodes.map(|(name, _)| name)
 }
 
+/// The nodes that prove the current spec. A node that never takes over has no part in writes.
+pub(crate) fn proving_current_spec(observation: &Observation) -> impl Iterator<Item = &String> {
+    let takes_writes = writes::obstacle(observation).is_none();
+    healthy_with_current_spec(observation).filter(move |name| {
+        let facts = observation.any_node(name);
+        takes_writes || facts.is_some_and(|facts| facts.never_promoted)
+    })
+}
+
+/// Whether two nodes get the same spec. Nodes of one group share one `DesiredResources`.
+pub(crate) fn share_spec(observation: &Observation, one: &str, other: &str) -> bool {
+    let cluster = &observation.cluster;
+    std::ptr::eq(cluster.desired_for(one), cluster.desired_for(other))
+}
+
 /// The hash of the last healthy spec of the node `name`, or `None` if its current spec needs no
 /// trial.
 pub(crate) fn fallback<'a>(observation: &'a Observation, name: &str) -> Option<&'a String> {
-    let cluster = &observation.cluster;
-    let desired = cluster.desired_for(name);
+    let desired = observation.cluster.desired_for(name);
     let last_healthy = desired.last_healthy.as_ref()?;
-    // The status records a passed trial only after this plan, so the nodes are checked too. Nodes
-    // of the same group share one `DesiredResources`.
-    let is_in_same_group = |other: &String| std::ptr::eq(cluster.desired_for(other), desired);
-    let has_passed = healthy_with_current_spec(observation).any(is_in_same_group);
+    // The status records a passed trial only after this plan, so the nodes are checked too.
+    let has_passed =
+        proving_current_spec(observation).any(|other| share_spec(observation, name, other));
     (!has_passed).then_some(last_healthy)
 }
 
-/// Whether the pod of `name` has a spec with which no node has become healthy yet.
+/// Whether the pod of `name` has a spec that is not proved yet.
 pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
     has_current_spec(observation, name, facts) && fallback(observation, name).is_some()
 }
@@ -171,8 +181,8 @@ pub(crate) fn low_limit(observation: &Observation) -> Option<LowLimit> {
         if !has_current_spec(observation, name, facts) {
             return space::too_low_for(observation, name);
         }
-        let report = facts.live().filter(|report| report.quota_reached)?;
-        let shortage = report.lacks_space_unlike(observation.live_primary()?)?;
+        let report = facts.live().filter(|report| !report.disk_full)?;
+        let shortage = report.shortage()?;
         let stops_update = !facts.never_promoted && is_under_trial(observation, name, facts);
         stops_update.then(|| match report.memory_full {
             Some(_) => LowLimit::memory(&shortage),
@@ -208,7 +218,11 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
         .failed_node
         .as_ref()
         .is_some_and(|node| node != name);
+    // A retry that has succeeded may be waiting for the rest of the update to bring writes back.
+    let is_retried =
+        || healthy_with_current_spec(observation).any(|other| share_spec(observation, name, other));
     if let Some(hold) = Hold::after_rollback(desired)
+        && !is_retried()
         && !(has_failed_elsewhere && space::writes_await_update(observation))
     {
         return Some(hold);

@@ -25,7 +25,7 @@ pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
 }
 
 /// The nodes in the spec whose volume `is_due`, in the order of replacement.
-pub(super) fn in_replacement_order(
+pub(crate) fn in_replacement_order(
     observation: &Observation,
     is_due: impl Fn(&&str) -> bool,
 ) -> Vec<&str> {

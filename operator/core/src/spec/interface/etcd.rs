@@ -48,6 +48,7 @@ pub(super) fn validate(
     let txn_ops = txn_ops.and_then(|given| within("spec.etcd.maxTxnOps", given, &TXN_OPS, errors));
     let store_bytes = quota.unwrap_or_else(|| default_quota(size_bytes));
     let tenant_bytes = tenant_quota(spec, store_bytes, retention_ms, errors);
+    options.tenant_quota_bytes = tenant_bytes;
     for (key, flag, value) in [
         (
             "autoCompaction",

@@ -1,0 +1,62 @@
+//! Starts and ends the tracker's [`Outage`], and looks for its progress.
+
+use standby_api::reasons::Phase;
+use standby_core::Micros;
+
+use crate::assess::Situation;
+use crate::health::writes;
+use crate::limits;
+use crate::model::{NodeRole, Observation, PhaseExt};
+use crate::rules::rollout;
+use crate::tracker::{Outage, Tracker};
+
+pub(super) fn track(
+    tracker: &mut Tracker,
+    observation: &Observation,
+    situation: &Situation,
+    now: Micros,
+) {
+    let phase = situation.phase;
+    let cluster = &observation.cluster;
+    let is_stopped = if phase == Phase::Suspected {
+        // Writes probably work. A new leader passes through this phase, and must not forget the outage.
+        let suspected_for = tracker.timers.suspicion.elapsed(now);
+        tracker.outage.is_some() && suspected_for < Micros::from_millis(limits::TRIAL_OUTAGE_MS)
+    } else {
+        phase.stops_primary() || writes::obstacle(observation).is_some()
+    };
+    let is_intended = cluster.hibernated || matches!(phase, Phase::Deleting | Phase::Replica);
+    if !is_stopped || is_intended {
+        tracker.outage = None;
+        return;
+    }
+    let outage = tracker.outage.get_or_insert_with(|| Outage::new(now));
+    for (name, facts) in &observation.nodes {
+        let pod = facts.active_pod();
+        if pod.is_some_and(|pod| pod.may_be_restoring() && !pod.waits_on_error()) {
+            outage.note_progress(format!("a backup tool is restoring {name}"), now);
+        }
+        let Some(report) = facts.live() else { continue };
+        if let Some(resync) = tracker.resyncs.of(report).filter(|_| !report.disk_full) {
+            outage.note_catch_up(report, format!("{name} {}", resync.describe(report)), now);
+        } else if report.role == NodeRole::Primary && report.applied < report.commit {
+            outage.note_catch_up(report, format!("{name} is applying its log"), now);
+        }
+        // An expansion may take a remount, which follows the timeout of the online resize.
+        let limit = Micros::from_millis(2 * limits::FILE_SYSTEM_RESIZE_MS);
+        let resized_at = tracker.volume_sizes.unchanged_since(name);
+        let pvc = facts.pvc.as_ref();
+        if report.needs_larger_volume()
+            && pvc.is_some_and(|pvc| pvc.capacity_bytes < pvc.requested_bytes)
+            && resized_at.is_some_and(|at| now.since(at) < limit)
+        {
+            outage.note_progress(format!("the volume of {name} is being expanded"), now);
+        }
+        if observation.view_needs(name)
+            && rollout::due(observation, name).is_some_and(|due| due.makes_room)
+        {
+            let left = rollout::next_step(observation).left();
+            outage.note_update(&cluster.desired.built_from, left, now);
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! Describes a node that is out of space, with a remedy that the spec does not have yet.
+
+use standby_api::reasons::ConditionReason as Reason;
+
+use super::inputs::Inputs;
+use crate::model::{NodeReport, Observation, PvcFacts};
+use crate::plan::RolloutStep;
+use crate::rules::rollout::{self, space};
+
+/// What would give a full node more space.
+pub(super) enum Remedy {
+    /// The spec grants no more, so the user must change it or delete data.
+    EditSpec(&'static str),
+    /// The spec grants more, and this is what remains to be done.
+    Pending(String),
+}
+
+impl Remedy {
+    pub(super) fn text(&self) -> &str {
+        match self {
+            Self::EditSpec(text) => text,
+            Self::Pending(text) => text,
+        }
+    }
+}
+
+/// The reason and message if the primary rejects writes for lack of space.
+pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<(Reason, String)> {
+    let primary = inputs.observation.live_primary()?;
+    let name = &primary.node.name;
+    let (reason, problem) = if primary.disk_full {
+        let state = if primary.storage.inodes_low {
+            "is out of inodes"
+        } else {
+            "is full"
+        };
+        (Reason::DiskFull, format!("the disk of {name} {state}"))
+    } else if let Some(limit) = primary.memory_full {
+        let mib = limit >> 20;
+        let problem =
+            format!("the keys on {name} fill their share of its memory limit of {mib} MiB");
+        (Reason::MemoryFull, problem)
+    } else if primary.quota_reached {
+        let problem = format!("the database on {name} has reached its quota");
+        (Reason::QuotaReached, problem)
+    } else {
+        return None;
+    };
+    let remedy = remedy(inputs, primary).map(|remedy| format!("; {}", remedy.text()));
+    let remedy = remedy.unwrap_or_default();
+    Some((reason, format!("writes are refused: {problem}{remedy}")))
+}
+
+/// The remedy for the node of `report`, if it is full.
+pub(super) fn remedy(inputs: Inputs<'_>, report: &NodeReport) -> Option<Remedy> {
+    let observation = inputs.observation;
+    let name = &report.node.name;
+    let pvc = observation.node(name)?.pvc.as_ref();
+    let is_shared = pvc.is_some_and(|pvc| pvc.shares_file_system(report.disk_total_bytes));
+    let is_growing = |pvc: &&PvcFacts| {
+        inputs.plan.expands(name) || (!is_shared && is_too_small(observation, name, pvc))
+    };
+    if report.needs_larger_volume()
+        && let Some(pvc) = pvc.filter(is_growing)
+    {
+        return Some(Remedy::Pending(match pvc.expandable {
+            Some(false) => volume_replacement(observation, name),
+            _ => format!("its volume is not expanded yet: see `kubectl describe pvc {name}`"),
+        }));
+    }
+    let profile = observation.cluster.profile();
+    let advice = if report.disk_full && is_shared {
+        "free space on the larger file system that its volume shares"
+    } else if report.disk_full {
+        profile.disk_full_advice?
+    } else if !report.quota_reached {
+        return None;
+    } else if space::is_raised_for(observation, name) {
+        return Some(Remedy::Pending(match &inputs.plan.rollout {
+            RolloutStep::Waiting { why, .. } => format!("the update that makes room waits: {why}"),
+            _ => "an update is about to make room".to_owned(),
+        }));
+    } else if report.memory_full.is_some() {
+        "raise spec.resources.limits.memory, or delete unneeded keys, then compact"
+    } else {
+        profile.quota_advice?
+    };
+    Some(Remedy::EditSpec(advice))
+}
+
+/// Whether the volume of `name` is smaller than the spec or its own PVC asks for.
+fn is_too_small(observation: &Observation, name: &str, pvc: &PvcFacts) -> bool {
+    let wanted = observation.volume_bytes(observation.cluster.desired_for(name));
+    (1..wanted.max(pvc.requested_bytes)).contains(&pvc.capacity_bytes)
+}
+
+/// The next step toward larger volumes if their class cannot expand that of `full`.
+fn volume_replacement(observation: &Observation, full: &str) -> String {
+    let is_due = |name: &&str| {
+        let report = observation.live_by_name(name);
+        let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
+        report.is_some_and(NodeReport::needs_larger_volume)
+            && pvc.is_some_and(|pvc| is_too_small(observation, name, pvc))
+    };
+    let problem = "its storage class cannot expand volumes, and only new ones get the larger size";
+    if observation.cluster.wanted.len() < 3 {
+        return format!("{problem}: add a node");
+    }
+    let order = rollout::in_replacement_order(observation, is_due);
+    let next = order.first().copied().unwrap_or(full);
+    format!("{problem}: run `kubectl delete pvc {next} --wait=false`, and {next} resyncs")
+}

@@ -1,0 +1,125 @@
+//! Times an outage, and remembers the last sign that it is coming to an end.
+//!
+//! An *outage* lasts while a cluster that should take writes takes none, through any number of epochs
+//! and causes. *Progress* is a figure that moves toward its end, such as the bytes of a resync. Work that
+//! can be repeated forever is no progress, or a loop of failures would look like a repair.
+
+use std::collections::BTreeMap;
+
+use standby_api::names::{CONDITION_AVAILABLE, CONDITION_STALLED};
+use standby_api::reasons::Phase;
+use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::v1alpha1::reasons::BackupReason;
+use standby_core::{Index, Micros, NodeId};
+
+use crate::limits;
+use crate::model::{Moment, NodeReport};
+
+/// The outage in progress.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Outage {
+    since: Micros,
+    /// How long it had lasted under earlier leaders.
+    inherited: Micros,
+    /// When the last progress was seen, and what it was.
+    progress: Option<(Micros, String)>,
+    catching_up: BTreeMap<NodeId, CatchUp>,
+    /// The hash of the spec that makes room, and the fewest pods that have lacked it.
+    update: Option<(String, usize)>,
+}
+
+/// How far a node has come during the outage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct CatchUp {
+    /// The highest applied index.
+    applied: Index,
+    /// The counter of the node's current process, and its growth over all processes.
+    received_bytes: u64,
+    total_bytes: u64,
+}
+
+impl Outage {
+    pub(crate) fn new(since: Micros) -> Self {
+        Self {
+            since,
+            ..Self::default()
+        }
+    }
+
+    /// The outage that the previous leader reported, if there was one.
+    pub(super) fn restore(status: &StandbyClusterStatus, moment: Moment) -> Option<Self> {
+        let find = |kind, value| {
+            let mut conditions = status.conditions.iter();
+            conditions.find(|found| found.type_ == kind && found.status == value)
+        };
+        let intended = [
+            Phase::Hibernating.as_str(),
+            Phase::Hibernated.as_str(),
+            Phase::Replica.as_str(),
+            BackupReason::Mirroring.as_str(),
+        ];
+        let unavailable = find(CONDITION_AVAILABLE, "False")
+            .filter(|found| !intended.contains(&found.reason.as_str()))?;
+        let ago = moment
+            .wall
+            .duration_since(unavailable.last_transition_time.0);
+        let mut inherited_ms = u64::try_from(ago.as_millis()).unwrap_or(0);
+        // The outage may be advancing or over, and this leader needs a moment to see that.
+        if find(CONDITION_STALLED, "True").is_none() {
+            inherited_ms = inherited_ms.min(limits::OUTAGE_IDLE_MS - limits::TRIAL_OUTAGE_MS);
+        }
+        Some(Self {
+            inherited: Micros::from_millis(inherited_ms),
+            ..Self::new(moment.now)
+        })
+    }
+
+    pub(crate) fn duration(&self, now: Micros) -> Micros {
+        now.since(self.since).plus(self.inherited)
+    }
+
+    /// How long there has been no progress.
+    pub(crate) fn idle(&self, now: Micros) -> Micros {
+        let progress = self.progress.as_ref();
+        progress.map_or(self.duration(now), |(at, _)| now.since(*at))
+    }
+
+    /// Describes the last progress, if it is recent.
+    pub(crate) fn recent_progress(&self, now: Micros) -> Option<&str> {
+        let (at, what) = self.progress.as_ref()?;
+        (now.since(*at) < Micros::from_millis(limits::OUTAGE_IDLE_MS)).then_some(what)
+    }
+
+    pub(crate) fn note_progress(&mut self, what: String, now: Micros) {
+        self.progress = Some((now, what));
+    }
+
+    /// Compares the report of a node that is catching up with its earlier ones.
+    pub(crate) fn note_catch_up(&mut self, report: &NodeReport, what: String, now: Micros) {
+        let known = self.catching_up.entry(report.node.clone());
+        let known = known.or_insert(CatchUp {
+            applied: report.applied,
+            received_bytes: report.received_bytes,
+            total_bytes: 0,
+        });
+        let received = report.received_bytes.saturating_sub(known.received_bytes);
+        let total = known.total_bytes.saturating_add(received);
+        // Heartbeats add a few bytes. A node that has received its volume twice keeps starting over.
+        let is_receiving =
+            total >> 20 > known.total_bytes >> 20 && total / 2 <= report.disk_total_bytes;
+        if is_receiving || report.applied > known.applied {
+            self.progress = Some((now, what));
+        }
+        known.applied = known.applied.max(report.applied);
+        (known.received_bytes, known.total_bytes) = (report.received_bytes, total);
+    }
+
+    /// Notes that `left` pods still lack the spec `built_from`, which gives a full store more space.
+    pub(crate) fn note_update(&mut self, built_from: &str, left: usize, now: Micros) {
+        let known = self.update.as_ref();
+        if known.is_none_or(|(known, fewest)| known != built_from || left < *fewest) {
+            self.update = Some((built_from.to_owned(), left));
+            self.note_progress("the update that makes room is under way".to_owned(), now);
+        }
+    }
+}
