@@ -199,6 +199,8 @@ scenarios! {
     clients::slow_service_updates: AllFailures.etcd_only().timeout(clients::slow_service_updates::TIMEOUT),
     lifecycle::quotas_and_one_host: AllFailures.etcd_only(),
     lifecycle::update_exceeds_quota: AllFailures.etcd_only(),
+    lifecycle::update_lacks_secret: Full.etcd_only(),
+    lifecycle::no_host_fits: Full.etcd_only().timeout(lifecycle::no_host_fits::TIMEOUT),
     storage::quota_raised: AllFailures.etcd_only(),
     storage::memory_limit: AllFailures.etcd_only().timeout(storage::memory_limit::TIMEOUT),
     clients::dual_stack: AllFailures.without_operator().etcd_only().timeout(clients::dual_stack::TIMEOUT),
