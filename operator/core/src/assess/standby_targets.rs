@@ -36,7 +36,10 @@ pub(crate) fn targets(
     targets.retain(|node| {
         let is_sound =
             is_caught_up(observation, primary, node) && observation.is_active(&node.name);
-        let is_shunned = (shuns_damage && is_damaged(observation, node))
+        // A primary that acknowledges alone would stop doing so to wait for a node that cannot append.
+        let cannot_append = !primary.disk_full && disk::is_full_or_hung(observation, &node.name);
+        let is_shunned = (view.alone && cannot_append)
+            || (shuns_damage && is_damaged(observation, node))
             || (has_standby && disk::cannot_take_writes(observation, &node.name));
         !view.synchronous.contains(node)
             && !is_shunned

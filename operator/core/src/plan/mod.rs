@@ -78,6 +78,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     // A rebuild gives up a working copy, so it waits for every other deletion.
     planner.plan_rebuilds();
     planner.watch_forwarders();
+    planner.watch_outage();
 
     // No step may add an action after this one, or a paused cluster would be changed.
     planner.withhold_actions_if_paused();

@@ -3,12 +3,25 @@
 use standby_api::reasons::Phase;
 use standby_core::Micros;
 
+use super::planner::Planner;
 use crate::assess::Situation;
 use crate::health::writes;
 use crate::limits;
 use crate::model::{NodeRole, Observation, PhaseExt};
 use crate::rules::rollout;
 use crate::tracker::{Outage, Tracker};
+
+impl Planner<'_> {
+    /// Requeues for the times at which the status says more about an outage.
+    pub(super) fn watch_outage(&mut self) {
+        if let Some(outage) = &self.ctx.tracker.outage {
+            let idle = outage.idle(self.ctx.now);
+            for limit_ms in [limits::SUSPICION_REPORTED_AFTER_MS, limits::OUTAGE_IDLE_MS] {
+                self.plan.wait_for(idle, Micros::from_millis(limit_ms));
+            }
+        }
+    }
+}
 
 pub(super) fn track(
     tracker: &mut Tracker,

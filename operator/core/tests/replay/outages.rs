@@ -20,7 +20,6 @@ fn running(nodes: i32, settings: &Value) -> Sim {
     let mut sim = created(nodes, settings);
     assert!(sim.takes_writes(), "{}", sim.text);
     sim.clear_transcript();
-    sim.writes.blocked = 0;
     sim
 }
 
@@ -59,6 +58,17 @@ fn a_full_standby_stalls_the_cluster_also_under_a_new_leader() {
     assert_stalled(&sim, "True/NoSynchronousNode", &phrases);
     sim.patch(&json!({"storage": {"size": "4Gi"}}));
     assert_recovers(&mut sim);
+}
+
+#[test]
+fn a_primary_that_may_go_alone_does_not_keep_waiting_for_a_full_follower() {
+    let mut sim = running(2, &json!({}));
+    sim.patch(&json!({"durability": "Available"}));
+    sim.fill_disk("db-2");
+    run_for(&mut sim, 30);
+    sim.clear_transcript();
+    run_for(&mut sim, 30);
+    assert_eq!(sim.writes.blocked, 0, "{}", sim.text);
 }
 
 #[test]
