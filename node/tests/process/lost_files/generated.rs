@@ -572,7 +572,7 @@ async fn etcd_record_whose_log_entry_is_damaged_stays_on_the_volume() {
         let case = Case::new::<Etcd>(&requests.history, |files, older| {
             files.take_part(Part::Index, &older[0]);
             files.flip_value(Part::Log, "the only copy");
-            files.add("engine.damaged/0", b"quarantined earlier");
+            files.add("engine.damaged/copy", b"quarantined earlier");
             if is_state_damaged {
                 files.flip_value(Part::Records, "first");
             }
@@ -632,4 +632,23 @@ async fn record_that_a_new_index_leaves_out_is_set_aside() {
     assert!(files.have(&padded(&damaged)[1..], |path| {
         path.starts_with("records.damaged")
     }));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wrong_length_in_a_journal_without_its_mark_is_damage() {
+    let mut site = edited_site();
+    site.history.stop(0);
+    let case = Case::new::<Zeo>(&site.history, |files, _| {
+        let index = Path::new("engine/index/1");
+        files
+            .contents
+            .remove(&index.join("synced-0.sealed"))
+            .expect("the mark");
+        // The first item's length follows 13 bytes of the batch's header, and 13 of its own.
+        files
+            .contents
+            .get_mut(&index.join("0.jnl"))
+            .expect("the journal")[27] ^= 1;
+    });
+    case.check::<Zeo>().await.expect("it is repaired");
 }

@@ -87,7 +87,7 @@ impl Connection {
         // The vote's own message may hold a part of the pool that is taken below.
         self.link.release_input();
         let shared = Arc::clone(&self.shared);
-        let shares = shared.memory.shares;
+        let limits = shared.memory.shares;
         let mut merges = Merges::default();
         for (oid, deferred) in deferred {
             for tid in deferred.undone {
@@ -95,7 +95,7 @@ impl Connection {
                 let step = shared.read(move |reader| {
                     Step::load(
                         reader,
-                        &shares,
+                        &limits,
                         reader.record(oid, tid)?.ok_or(Refusal::Packed(tid))?,
                     )
                 });
@@ -113,7 +113,7 @@ impl Connection {
                 let memory = shared.memory.take_for_large_records().await;
                 let steps;
                 (steps, records) = shared
-                    .read(move |reader| load_steps(reader, &shares, unread))
+                    .read(move |reader| load_steps(reader, &limits, unread))
                     .await?;
                 for step in steps {
                     apply(&shared, self.draft()?, step, &mut merges).await?;
@@ -177,12 +177,11 @@ async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merg
     let pending = draft.transaction.serial(oid);
     let had_data = step.undone.data.is_some();
     // This frees the undone record, before the previous one is copied.
-    let (exists, is_unchanged) = match pending {
-        Some(_) => compare_pending(shared, draft, step.undone).await?,
-        None => {
-            drop(step.undone);
-            (!step.newest.deleted, step.is_unchanged)
-        }
+    let (exists, is_unchanged) = if pending.is_some() {
+        compare_pending(shared, draft, step.undone).await?
+    } else {
+        drop(step.undone);
+        (!step.newest.deleted, step.is_unchanged)
     };
     let previous = step.previous.filter(|previous| previous.data.is_some());
     if is_unchanged {

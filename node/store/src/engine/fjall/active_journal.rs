@@ -121,6 +121,10 @@ impl ActiveJournal {
                 truncate(&path, bytes)?;
                 tracing::info!(%file, bytes, "truncated a torn tail of the engine's journal");
             }
+        } else if intact.has_wrong_length {
+            // Without a mark, fjall decides what is torn. It only asserts that the lengths agree.
+            let message = format!("{file}: journal is corrupt after {bytes} bytes");
+            return Err(io::Error::new(ErrorKind::InvalidData, message));
         }
         Ok(Self {
             dir: dir.to_owned(),

@@ -29,6 +29,8 @@ pub(super) struct Intact {
     pub end: SeqNo,
     /// The sequence number of a broken batch that follows them, if its header is readable.
     pub broken: Option<SeqNo>,
+    /// Whether an item of that batch states two different lengths.
+    pub has_wrong_length: bool,
     /// The last value of the wanted key, and its sequence number.
     pub found: Option<(SeqNo, Bytes)>,
 }
@@ -75,11 +77,12 @@ impl Reader {
         let mut found = None;
         for _ in 0..items {
             self.require([TAG_ITEM])?;
-            let _type_and_compression: [u8; 2] = self.field()?;
+            let [_type, compression] = self.field()?;
             let keyspace = u64::from_le_bytes(self.field()?);
             let key_bytes = usize::from(u16::from_le_bytes(self.field()?));
-            let _uncompressed_bytes: [u8; 4] = self.field()?;
+            let uncompressed_bytes = u32::from_le_bytes(self.field()?) as usize;
             let value_bytes = u32::from_le_bytes(self.field()?) as usize;
+            intact.has_wrong_length |= compression == 0 && uncompressed_bytes != value_bytes;
             let may_be_wanted =
                 wanted.is_some_and(|(id, key)| (id, key.len()) == (keyspace, key_bytes));
             // The size is not verified yet, so it must be bounded before a buffer gets that large.
@@ -108,6 +111,7 @@ impl Reader {
             bytes: self.offset,
             end: seqno + 1,
             broken: None,
+            has_wrong_length: false,
             found: found.or(intact.found.take()),
         };
         Ok(())
