@@ -51,7 +51,7 @@ fn put_request(key: u64, value: &str, lease: i64) -> PutRequest {
 /// The version of [`USERS`].
 fn listing<'a>(users: impl Iterator<Item = &'a str>) -> Version {
     Version {
-        value: Vec::from_iter(users).join(", "),
+        value: users.collect::<Vec<_>>().join(", "),
         ..Version::default()
     }
 }

@@ -516,7 +516,7 @@ async fn every_key_whose_replayed_compare_may_fail_is_named() {
         logged: history.states.len() - 1,
     });
     let case = Case::new::<Etcd>(&history, |files, _| {
-        files.flip_value(Part::Records, "the lock")
+        files.flip_value(Part::Records, "the lock");
     });
     let repaired = case.repair_first::<Etcd>().await;
     assert_eq!(repaired.map(|(ending, _)| ending), Ok(Ending::Approved));

@@ -48,7 +48,10 @@ async fn etcd_node_that_is_full_of_keys_is_repaired_within_its_limit() {
     let mut count = 0;
     let refusal = loop {
         let puts = (count..count + 128).map(|number| TxnOp::put(key(number), "v".repeat(20), None));
-        match client.txn(Txn::new().and_then(Vec::from_iter(puts))).await {
+        match client
+            .txn(Txn::new().and_then(puts.collect::<Vec<_>>()))
+            .await
+        {
             Ok(_) => count += 128,
             Err(error) => break error,
         }
@@ -61,7 +64,7 @@ async fn etcd_node_that_is_full_of_keys_is_repaired_within_its_limit() {
         .compact(deleted.header().unwrap().revision(), None)
         .await
         .unwrap();
-    let room = Polling::new(Duration::from_secs(60), 100).find("room for a key", async || {
+    let room = Polling::new(Duration::from_mins(1), 100).find("room for a key", async || {
         Ok(client.put("before", "", None).await.ok())
     });
     room.await.unwrap();

@@ -15,12 +15,14 @@ const LISTEN: &str = "--client-listen=127.0.0.1:0";
 const SMALL: &[u8] = b"capp\nPage\n.N.";
 
 fn peak_bytes(node: &Child) -> usize {
+    status_bytes(node, "VmHWM:")
+}
+
+fn status_bytes(node: &Child, field: &str) -> usize {
     let path = format!("/proc/{}/status", node.id().expect("the node is running"));
     let status = std::fs::read_to_string(path).expect("its status");
-    let mut words = status
-        .split_whitespace()
-        .skip_while(|word| *word != "VmHWM:");
-    let kib: usize = words.nth(1).expect("a peak").parse().expect("a number");
+    let mut words = status.split_whitespace().skip_while(|word| *word != field);
+    let kib: usize = words.nth(1).expect("the field").parse().expect("a number");
     kib << 10
 }
 
@@ -143,7 +145,8 @@ async fn undo_of_the_largest_record_fits_the_limit_and_that_of_a_larger_one_fail
     undo(&mut client, &[0, 1]).await.unwrap();
     undo(&mut client, &[0]).await.unwrap();
     undo(&mut client, &[2]).await.unwrap();
-    let peak_bytes = peak_bytes(&node);
+    // The kernel can reclaim the pages of the binary, which is large in a test build.
+    let peak_bytes = peak_bytes(&node) - status_bytes(&node, "RssFile:");
     eprintln!("the undos took {} MiB", peak_bytes >> 20);
     assert!(peak_bytes < LIMIT_BYTES, "{peak_bytes}");
     assert!(client.load(Oid::ROOT).await.unwrap().unwrap().data == record(2));
