@@ -31,12 +31,6 @@ impl EventSink for NullSink {
 
     fn jumped(&self, _: i64) {}
 
-    fn has_synced_watchers(&self) -> bool {
-        true
-    }
-
-    fn skipped(&self, _: i64) {}
-
     fn restored(&self, _: i64) {}
 }
 

@@ -44,15 +44,9 @@ impl EtcdState {
     ) -> Result<(Vec<Outcome>, Group), MachineError> {
         let before = self.head;
         let mut group = Group {
-            events: self
-                .sink
-                .as_ref()
-                .filter(|sink| sink.has_synced_watchers())
-                .map(|_| Vec::with_capacity(entries.len())),
             sink: self.sink.clone(),
             memory: self.shared.memory.clone(),
             ledger: self.shared.ledger.get().cloned(),
-            base_revision: before.revision,
             ..Group::default()
         };
         group.batch.changes.reserve(entries.len() + META_CHANGES);
@@ -164,7 +158,7 @@ impl EtcdState {
             let message = format!("a revision jump of {} overflows", history.beyond);
             undecodable(entry.position, message)
         })?;
-        group.jumped_from = Some(self.head.revision);
+        group.jumped_to = Some(revision);
         self.head = Head {
             revision,
             compacted: revision,

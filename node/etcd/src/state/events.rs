@@ -17,6 +17,9 @@ pub trait EventSink: Send + Sync + 'static {
         Interest::WithPrevious
     }
 
+    /// A change to `key` is dropped for lack of memory, so its watchers must read it from history.
+    fn omit(&self, _key: &Bytes) {}
+
     /// Whether a change to `key` would need its previous version now. Unlike `interest`, it does not
     /// announce a change.
     fn wants_previous(&self, _key: &Bytes) -> bool {
@@ -26,14 +29,6 @@ pub trait EventSink: Send + Sync + 'static {
     /// Acknowledged writes were discarded. The store jumped to `revision`, and everything below it
     /// is compacted.
     fn jumped(&self, revision: i64);
-
-    /// Whether any watcher wants events. If not, none are collected, and `skipped` is called
-    /// instead of `applied`.
-    fn has_synced_watchers(&self) -> bool;
-
-    /// Revisions up to `revision` became readable without events being collected. Watchers
-    /// must read them from history.
-    fn skipped(&self, revision: i64);
 
     /// A snapshot at `revision` replaced the state. Watchers must read the revisions they missed
     /// from history.
@@ -49,20 +44,16 @@ impl EventSink for WatchHub {
         Self::interest(self, key)
     }
 
+    fn omit(&self, key: &Bytes) {
+        Self::omit(self, key);
+    }
+
     fn wants_previous(&self, key: &Bytes) -> bool {
         Self::wants_previous(self, key)
     }
 
     fn jumped(&self, revision: i64) {
         Self::jumped(self, revision);
-    }
-
-    fn has_synced_watchers(&self) -> bool {
-        Self::has_synced_watchers(self)
-    }
-
-    fn skipped(&self, revision: i64) {
-        Self::skipped(self, revision);
     }
 
     fn restored(&self, revision: i64) {

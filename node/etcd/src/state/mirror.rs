@@ -119,8 +119,8 @@ pub(super) fn apply(
         }
         // Clients may have seen revisions that the copy lacks, so none of those is used again.
         Some(Step::Force(revision)) => {
-            txn.group.jumped_from = Some(head.revision);
             head.revision = revision.max(head.revision + 1);
+            txn.group.jumped_to = Some(head.revision);
             head.compacted = head.revision;
             txn.core.mirroring = None;
             store(None, &mut txn.group.batch);

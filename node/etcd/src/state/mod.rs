@@ -209,7 +209,7 @@ impl EtcdState {
     }
 
     /// Makes an applied group readable, then notifies the watchers.
-    fn publish(&mut self, group: Group) {
+    fn publish(&mut self, group: &Group) {
         {
             let mut core = self.shared.core.write();
             core.readable = self.head.revision;
@@ -227,15 +227,10 @@ impl EtcdState {
             self.shared.history.store(history, Ordering::Relaxed);
         }
         let Some(sink) = &self.sink else { return };
-        let revision = self.head.revision;
-        let written = group.jumped_from.unwrap_or(revision);
-        match group.events {
-            Some(events) if events.is_empty() => {}
-            Some(events) => sink.applied(&events),
-            None if written == group.base_revision => {}
-            None => sink.skipped(written),
+        if !group.events.is_empty() {
+            sink.applied(&group.events);
         }
-        if group.jumped_from.is_some() {
+        if let Some(revision) = group.jumped_to {
             sink.jumped(revision);
         }
     }
@@ -273,7 +268,7 @@ impl EtcdState {
                 // That is all that the empty range of a new tenant needs.
                 self.continue_counting()?;
             }
-            self.publish(group);
+            self.publish(&group);
             let is_full = applied.len() < run.len();
             outcomes.extend(applied);
             if is_full {
@@ -371,8 +366,8 @@ impl StateMachine for EtcdState {
     }
 
     fn needs_space(&self, entry: &Entry) -> bool {
-        // With segments, the metadata stays in memory until the next checkpoint. A command that is
-        // accepted on a full disk, such as a lease's expiry, writes little, and all reads wait for it.
+        // With segments, the metadata stays in memory until the next checkpoint. All reads wait for a
+        // command that a full disk accepts, and a deletion is accepted only while some space is left.
         let frees_space = || {
             let decoded = crate::command::decode(entry.payload.clone());
             decoded.is_ok_and(|command| crate::command::frees_space(&command))
@@ -392,7 +387,7 @@ impl StateMachine for EtcdState {
             return Ok(has_counted);
         }
         let (_, group) = self.apply_group(&[], Responses::Unwanted)?;
-        self.publish(group);
+        self.publish(&group);
         Ok(true)
     }
 

@@ -30,7 +30,7 @@ impl EtcdState {
             return;
         }
         let mut reads = Reads {
-            sink: group.sink.as_deref().filter(|_| group.events.is_some()),
+            sink: group.sink.as_deref(),
             responds: matches!(responses, Responses::Wanted),
             keys: Vec::new(),
         };

@@ -35,8 +35,8 @@ pub(crate) struct Group {
     pub batch: Batch,
     /// Total size of the records in the batch.
     pub records_bytes: usize,
-    /// The events to publish; `None` if there are no watchers, or if they must read the history.
-    pub events: Option<Vec<RevisionEvents>>,
+    /// The events to publish.
+    pub events: Vec<RevisionEvents>,
     /// The memory that delivering the events takes.
     pub events_bytes: u64,
     /// The limits on events and responses.
@@ -48,10 +48,8 @@ pub(crate) struct Group {
     pub is_partly_written: bool,
     /// The epoch of a new history, if the group started one.
     pub history: Option<u64>,
-    /// Set if the group's last entry made the revision jump. It is the revision before the jump.
-    pub jumped_from: Option<i64>,
-    /// The revision before the group.
-    pub base_revision: i64,
+    /// The revision that the group's last entry jumped to, if it did.
+    pub jumped_to: Option<i64>,
     /// Whether the group finishes a compaction's deletions.
     pub swept: bool,
     /// Whether the group changes users or roles.
@@ -63,7 +61,7 @@ impl Group {
     pub fn is_full(&self) -> bool {
         self.batch.changes.len() >= CHANGES_PER_APPLY
             || self.is_partly_written
-            || self.jumped_from.is_some()
+            || self.jumped_to.is_some()
             || self.events_bytes > MEMORY_PER_WRITE_BYTES
             || self.records_bytes
                 >= self
@@ -164,10 +162,8 @@ impl<'a> WriteTxn<'a> {
 
     /// What the watchers need of a change to `key`.
     fn interest(&self, key: &Bytes) -> Interest {
-        match (&self.group.events, &self.group.sink) {
-            (Some(_), Some(sink)) => sink.interest(key),
-            _ => Interest::Skip,
-        }
+        let sink = self.group.sink.as_ref();
+        sink.map_or(Interest::Skip, |sink| sink.interest(key))
     }
 
     /// Puts `key`. The caller has checked that the lease exists.
@@ -272,16 +268,19 @@ impl<'a> WriteTxn<'a> {
         Ok(())
     }
 
-    /// Adds an event. Under a memory limit, watchers read a large revision from the history instead,
-    /// where they can wait for its memory.
+    /// Adds an event. Under a memory limit, the watchers of a large revision read it from the history
+    /// instead, where they can wait for its memory.
     fn collect(&mut self, event: Event) {
         let bytes = delivery_bytes(&event);
         self.events_bytes += bytes;
         self.group.events_bytes += bytes;
         self.events.push(event);
-        if self.events_bytes > MEMORY_PER_WRITE_BYTES && self.group.memory.limit().is_some() {
-            self.events = Vec::new();
-            self.group.events = None;
+        if self.events_bytes > MEMORY_PER_WRITE_BYTES
+            && self.group.memory.limit().is_some()
+            && let Some(sink) = &self.group.sink
+        {
+            let dropped = self.events.drain(..).filter_map(|event| event.kv);
+            dropped.for_each(|kv| sink.omit(&kv.key));
         }
     }
 
@@ -358,10 +357,8 @@ impl<'a> WriteTxn<'a> {
     /// Finishes the write and returns the newest revision.
     pub fn finish(self) -> i64 {
         let newest = self.newest();
-        if self.changes > 0
-            && let Some(events) = &mut self.group.events
-        {
-            events.push(RevisionEvents {
+        if self.changes > 0 && self.group.sink.is_some() {
+            self.group.events.push(RevisionEvents {
                 revision: newest,
                 events: self.events,
             });

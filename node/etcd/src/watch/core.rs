@@ -78,6 +78,12 @@ impl WatchCore {
         self.interests.of(key)
     }
 
+    /// Makes the watchers of `key` read the revisions that are being applied from history.
+    pub fn omit(&mut self, key: &Bytes) {
+        let find = |(id, watch_id)| &self.streams[&id].watchers[&watch_id];
+        self.interests.omit(key, find);
+    }
+
     /// Whether a watcher of `key` asked for previous versions.
     #[must_use]
     pub fn wants_previous(&self, key: &Bytes) -> bool {
@@ -144,7 +150,7 @@ impl WatchCore {
         };
         self.watchers -= stream.live().count();
         for (watch_id, watcher) in &stream.watchers {
-            self.interests.remove(watcher);
+            self.interests.remove((id, *watch_id), watcher);
             if watcher.state == WatcherState::Synced {
                 self.index.remove(&watcher.range, (id, *watch_id));
             }
@@ -212,7 +218,7 @@ impl WatchCore {
             state,
             progress: request.progress_notify.then_some(true),
         };
-        self.interests.insert(id, watch_id, &watcher);
+        self.interests.insert((id, watch_id), &watcher);
         stream.watchers.insert(watch_id, watcher);
         self.watchers += 1;
     }
@@ -225,7 +231,7 @@ impl WatchCore {
         let Some(watcher) = stream.remove(watch_id) else {
             return;
         };
-        self.interests.remove(&watcher);
+        self.interests.remove((id, watch_id), &watcher);
         match watcher.state {
             WatcherState::Synced => self.index.remove(&watcher.range, (id, watch_id)),
             WatcherState::Unsynced(_) => drop(stream.unsynced.remove(&watcher.serial)),
@@ -361,8 +367,11 @@ impl WatchCore {
             let Some(stream) = self.streams.get_mut(&id) else {
                 continue;
             };
-            let watcher = stream.watchers.get_mut(&watch_id);
-            if let Some(watcher) = watcher.filter(|watcher| watcher.state == WatcherState::Synced) {
+            let Some(watcher) = stream.watchers.get_mut(&watch_id) else {
+                continue;
+            };
+            self.interests.insert((id, watch_id), watcher);
+            if watcher.state == WatcherState::Synced {
                 self.index.remove(&watcher.range, (id, watch_id));
                 watcher.state = WatcherState::Unsynced(watcher.start.max(self.revision + 1));
                 stream.unsynced.insert(watcher.serial, watch_id);
@@ -387,31 +396,6 @@ impl WatchCore {
                     woken.push(*id);
                 }
             }
-        }
-    }
-
-    /// Whether any watcher is synced. Unsynced watchers read from history and need no live events.
-    #[must_use]
-    pub fn has_synced_watchers(&self) -> bool {
-        !self.index.is_empty()
-    }
-
-    /// Advances to `revision` without events, because no watcher was synced or there were too many.
-    /// Synced watchers must read history; their streams are added to `woken`.
-    ///
-    /// # Panics
-    /// If the revision is not above the last one.
-    pub fn skipped(&mut self, revision: i64, woken: &mut Vec<StreamId>) {
-        assert!(
-            revision > self.revision,
-            "revision {revision} was applied after {}",
-            self.revision
-        );
-        self.interests.take_late();
-        if self.has_synced_watchers() {
-            self.restored(revision, woken);
-        } else {
-            self.revision = revision;
         }
     }
 

@@ -56,6 +56,11 @@ impl WatchHub {
         self.shared.lock().core.interest(key)
     }
 
+    /// See [`WatchCore::omit`].
+    pub fn omit(&self, key: &Bytes) {
+        self.shared.lock().core.omit(key);
+    }
+
     /// Whether a watcher of `key` asked for previous versions.
     #[must_use]
     pub fn wants_previous(&self, key: &Bytes) -> bool {
@@ -74,17 +79,6 @@ impl WatchHub {
     /// Handles a revision jump after data loss; see [`WatchCore::jumped`].
     pub fn jumped(&self, revision: i64) {
         self.change(|core, woken| core.jumped(revision, woken));
-    }
-
-    /// Whether any watcher is synced and needs live events.
-    #[must_use]
-    pub fn has_synced_watchers(&self) -> bool {
-        self.shared.lock().core.has_synced_watchers()
-    }
-
-    /// Advances to `revision` without events; see [`WatchCore::skipped`].
-    pub fn skipped(&self, revision: i64) {
-        self.change(|core, woken| core.skipped(revision, woken));
     }
 
     /// Handles a snapshot at `revision` replacing the state.

@@ -18,12 +18,6 @@ impl EventSink for RecordingSink {
         self.0.lock().unwrap().extend(revisions);
     }
 
-    fn has_synced_watchers(&self) -> bool {
-        true
-    }
-
-    fn skipped(&self, _: i64) {}
-
     fn jumped(&self, revision: i64) {
         self.0.lock().unwrap().push(-revision);
     }

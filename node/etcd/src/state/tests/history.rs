@@ -19,12 +19,6 @@ impl EventSink for RecordingSink {
 
     fn jumped(&self, _: i64) {}
 
-    fn has_synced_watchers(&self) -> bool {
-        true
-    }
-
-    fn skipped(&self, _: i64) {}
-
     fn restored(&self, _: i64) {}
 }
 

@@ -139,3 +139,34 @@ fn a_large_revision_ends_only_the_watches_whose_events_do_not_fit() {
         );
     }
 }
+
+#[test]
+fn a_large_deletion_and_a_compaction_leave_the_watches_of_other_keys_alone() {
+    let mut m = filled(10);
+    let hub = WatchHub::new(m.revision());
+    m.state.set_event_sink(Arc::new(hub.clone()));
+    let watch = |key, range_end| {
+        let stream = hub.open();
+        stream.create(&WatchCreateRequest {
+            key: bytes(key),
+            range_end: bytes(range_end),
+            prev_kv: true,
+            ..WatchCreateRequest::default()
+        });
+        stream.take().unwrap();
+        stream
+    };
+    let deleted = watch("a", "b");
+    // The second lies between two deleted keys.
+    let others = ["0", "a5x", "z"].map(|key| (key, watch(key, "")));
+    m.delete(delete("a", "b"));
+    assert_eq!(hub.counts().unsynced, 1);
+    assert_eq!(received(&m, &deleted), [(0, Ok(10))]);
+    m.put(put("b", "")).unwrap();
+    m.run(crate::command::compact(m.revision()));
+    for (key, stream) in [("a0", deleted)].iter().chain(&others) {
+        m.put(put(key, "new")).unwrap();
+        let item = stream.take().unwrap();
+        assert!(matches!(item.kind, ItemKind::Events(..)), "{key}");
+    }
+}

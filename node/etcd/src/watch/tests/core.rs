@@ -424,13 +424,20 @@ fn compacted_watch_is_not_counted() {
 #[test]
 fn watcher_reads_skipped_revisions_from_history() {
     let mut harness = Harness::new();
-    assert!(!harness.core.has_synced_watchers());
     harness.create("a", "", 0);
-    assert!(harness.core.has_synced_watchers());
     harness.apply_without_events("a");
     harness.apply("a");
     assert_eq!(harness.drain(), ["0 created @1", "0 a:2 a:3 @3"]);
     assert_eq!(harness.core.counts().unsynced, 0);
+}
+
+#[test]
+fn watcher_that_is_created_after_an_event_was_dropped_reads_it_from_history() {
+    let mut harness = Harness::new();
+    harness.core.omit(&"a".into());
+    harness.create("a", "", 0);
+    harness.apply_without_events("b");
+    assert_eq!(harness.core.counts().unsynced, 1);
 }
 
 #[test]

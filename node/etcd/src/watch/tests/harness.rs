@@ -112,10 +112,13 @@ impl Harness {
         self.core.applied(&applied, &mut Vec::new());
     }
 
-    /// Like `apply`, but without events, as when the state saw no synced watcher beforehand.
+    /// Like `apply`, but without events, as when they do not fit in memory.
     pub fn apply_without_events(&mut self, keys: &str) {
-        let applied = self.next_revision(keys);
-        self.core.skipped(applied.revision, &mut Vec::new());
+        let mut applied = self.next_revision(keys);
+        for event in applied.events.drain(..) {
+            self.core.omit(&event.kv.unwrap().key);
+        }
+        self.core.applied(&applied, &mut Vec::new());
     }
 
     fn next_revision(&mut self, keys: &str) -> RevisionEvents {
