@@ -2,7 +2,7 @@
 //!
 //! The keys and the caches have fixed [shares](shares). All that they leave free is one [pool](pool)
 //! for the clients. While it has memory to spare, no client notices a limit. Under
-//! [pressure](pressure), those that hold the most are refused first, and then
+//! [pressure](pressure), those that [hold the most](ranking) are refused first, and then
 //! [disconnected](victims).
 //!
 //! Whether the keys are full, and whether a write's response fits, never depends on a measurement.
@@ -11,8 +11,10 @@ mod account;
 mod allowance;
 mod charged;
 mod footprint;
+mod places;
 mod pool;
 mod pressure;
+mod ranking;
 mod reclaimer;
 mod shares;
 mod tenants;
@@ -20,6 +22,7 @@ mod victims;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use standby_diagnosis::top::Holding;
 use standby_interface::budget::Budget;
@@ -43,7 +46,6 @@ pub(crate) use footprint::Footprint;
 use pool::Pool;
 pub(crate) use pressure::{CALLS_PER_CONNECTION_MIN, Pressure};
 pub(crate) use reclaimer::Reclaimable;
-use reclaimer::Reclaimer;
 use shares::EtcdShares;
 
 /// Connections read nothing while this many calls wait for their task. A sample then misses at most 4
@@ -67,7 +69,7 @@ pub struct Memory {
 #[derive(Debug, Default)]
 struct Used {
     pool: Arc<Pool>,
-    reclaimer: Reclaimer,
+    accounts: reclaimer::Accounts,
     own_account: OnceLock<Arc<Account>>,
     /// The part of the state that deleted keys take until the next compaction.
     tombstones: AtomicU64,
@@ -77,8 +79,6 @@ struct Used {
     is_fully_compacted: AtomicBool,
     /// The size of the state at the last compaction.
     at_compaction: AtomicU64,
-    /// See [`Memory::take_has_refused`].
-    has_refused: AtomicBool,
     inline_reads: OnceLock<Semaphore>,
 }
 
@@ -300,15 +300,6 @@ impl Memory {
         self.used.pool.tenants.holdings()
     }
 
-    pub(crate) fn make_reclaimable(&self, account: &Arc<Account>) -> Reclaimable {
-        self.used.reclaimer.register(account)
-    }
-
-    /// Takes memory back from connections whenever the node is under pressure. It never returns.
-    pub(crate) async fn run_reclaimer(self) {
-        self.used.reclaimer.run(&self.used.pool).await;
-    }
-
     fn charged(&self, purpose: Purpose) -> u64 {
         self.used.pool.charged.of(purpose)
     }
@@ -319,15 +310,9 @@ impl Memory {
         usage.is_some_and(|usage| usage.is_congested())
     }
 
-    /// Whether a new connection takes the place of another.
-    pub(crate) fn has_excess(&self) -> bool {
-        let usage = self.used.pool.usage();
-        usage.is_some_and(|usage| usage.excess() > 0)
-    }
-
-    pub(crate) fn is_full_of_calls(&self) -> bool {
-        let usage = self.used.pool.usage();
-        usage.is_some_and(|usage| usage.pressure() >= Pressure::Full && usage.is_busy())
+    /// How long the listener must pause before it serves the next connection.
+    pub(crate) fn accept_delay(&self) -> Option<Duration> {
+        self.used.pool.usage()?.accept_delay()
     }
 
     fn passing_bytes(&self) -> u64 {
@@ -347,16 +332,6 @@ impl Memory {
             self.own_account()
                 .charge(Purpose::Queued, MEMORY_QUEUED_CALL_BYTES),
         )
-    }
-
-    /// Slows down the accepting of connections.
-    pub(crate) fn note_refusal(&self) {
-        self.used.has_refused.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether a client was turned away since the last call of this method.
-    pub(crate) fn take_has_refused(&self) -> bool {
-        self.used.has_refused.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn has_too_many_queued_calls(&self) -> bool {

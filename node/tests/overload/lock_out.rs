@@ -1,27 +1,37 @@
 //! No client locks another out. After each of a seeded sequence of loads, whose clients stay connected but
-//! idle, a newcomer connects, watches and writes unthrottled. A modest client keeps its watch throughout,
-//! although all share one address.
+//! idle, newcomers connect, watch and write unthrottled. Healthy clients keep their watches throughout, and
+//! clients that reconnect settle. All share one address, and all but one the user of the loads.
 
+use std::future::ready;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{
-    Client, CompactionOptions, ConnectOptions, DeleteOptions, Permission, Txn, TxnOp, WatchStream,
+    Client, CompactionOptions, ConnectOptions, DeleteOptions, Permission, Txn, TxnOp, WatchOptions,
+    WatchStream,
 };
 use futures::{StreamExt as _, stream};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use standby_testkit::overload::Script;
+use standby_testkit::overload::{Crowd, Pace, Script};
 use standby_testkit::{Cgroup, ClusterSpec, LoopbackCluster, Polling, http};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{TIMEOUT, logs, node_binary, setting, take_machine, value};
 
 const PASSWORD: &str = "example";
 const THROTTLED: &str = r#"standby_node_refusals_total{limit="throttle"}"#;
 const REFUSALS: &str = "standby_node_refusals_total";
+const EVICTIONS: &str = r#"standby_node_refusals_total{limit="largest_holder"}"#;
+const TURNED_AWAY: &str = r#"standby_node_refusals_total{limit="tenant_share"}"#;
+/// The prefix that both the healthy and the reconnecting clients watch, so that they have the same size.
+const WATCHED: &str = "/watched/";
+/// A few hundred more than fit.
+const RECONNECTING: usize = 3_200;
+/// A client that has no answer by then takes its connection for one that waits for a place.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A lock-out never ends, so this can allow for a busy machine.
 const NEWCOMER_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -141,8 +151,12 @@ impl Node {
             script.open(&mut socket, *answers).await.ok()?;
             Some(socket)
         };
-        let sockets = stream::iter(0..*count).map(open).buffer_unordered(8);
-        (None, sockets.filter_map(std::future::ready).collect().await)
+        let sockets = stream::iter(0..*count)
+            .map(|number| timeout(CLIENT_TIMEOUT, open(number)))
+            .buffer_unordered(8)
+            .take_while(|opened| ready(opened.is_ok()))
+            .filter_map(|opened| ready(opened.ok().flatten()));
+        (None, sockets.collect().await)
     }
 
     async fn leak_watchers(&self, user: Option<&str>) -> Result<WatchStream> {
@@ -187,37 +201,148 @@ impl Node {
         Ok(())
     }
 
-    /// The first of the `users` runs the loads, and the last one the checked clients.
+    /// Waits until one newcomer of each of the `users` has been served, twice in a row.
+    async fn await_newcomers(&self, users: &[Option<&str>]) -> Result<()> {
+        let serve = async || {
+            for user in users.repeat(2) {
+                timeout(CLIENT_TIMEOUT, self.serve_newcomer(user)).await??;
+            }
+            anyhow::Ok(())
+        };
+        let is_served = async || {
+            let served = serve().await;
+            served.inspect_err(|error| eprintln!("  {error:#}")).is_ok()
+        };
+        let served = Polling::new(TIMEOUT, 500).until("a newcomer", is_served);
+        let served = timeout(NEWCOMER_TIMEOUT, Box::pin(served)).await;
+        served.context("a newcomer is locked out")?
+    }
+
+    /// Returns the watch of a client that has one connection like those of a crowd, and has written on it.
+    /// Only the time of its arrival tells it from an evicted one, so it may have to retry.
+    async fn await_small_newcomer(&self, user: Option<&str>) -> Result<WatchStream> {
+        let serve = async || {
+            let mut client = self.connect(user).await?;
+            let prefix = WatchOptions::new().with_prefix();
+            let mut events = client.watch("/another/", Some(prefix)).await?;
+            ensure!(is_created(&mut events).await?);
+            client.put("/another/", "", None).await?;
+            expect_event(&mut events).await.map(|()| events)
+        };
+        let attempt = async || {
+            let served = timeout(CLIENT_TIMEOUT, serve()).await;
+            let served = served.unwrap_or_else(|elapsed| Err(elapsed.into()));
+            Ok(served.inspect_err(|error| eprintln!("  {error:#}")).ok())
+        };
+        Polling::new(NEWCOMER_TIMEOUT, 500)
+            .find("a newcomer", attempt)
+            .await
+    }
+
+    /// Waits until hardly any client is disconnected any more, after some have been.
+    async fn await_calm(&self) -> Result<()> {
+        let evictions =
+            async || anyhow::Ok(self.metric(EVICTIONS).await? + self.metric(TURNED_AWAY).await?);
+        let is_calm = async || {
+            let before = evictions().await?;
+            sleep(Duration::from_secs(5)).await;
+            Ok((before > 0 && evictions().await? - before < 25).then_some(()))
+        };
+        let calm = Polling::new(NEWCOMER_TIMEOUT, 100).find("calm", is_calm);
+        calm.await.context("clients keep displacing each other")
+    }
+
+    /// Runs `work` beside a client of `user` that reads regularly, and must keep its watch.
+    async fn beside_healthy_client(
+        &self,
+        user: Option<&str>,
+        work: impl AsyncFnOnce(&Client) -> Result<()>,
+    ) -> Result<()> {
+        let mut client = self.connect(user).await?;
+        let prefix = WatchOptions::new().with_prefix();
+        let mut events = client.watch(WATCHED, Some(prefix)).await?;
+        ensure!(is_created(&mut events).await?);
+        let reads = async {
+            loop {
+                // It may be refused, or time out.
+                let _ = client.kv_client().get("healthy", None).await;
+                sleep(Duration::from_millis(50)).await;
+            }
+        };
+        tokio::select! {
+            outcome = Box::pin(work(&client)) => outcome?,
+            message = events.message() => bail!("the healthy watch ended: {message:?}"),
+            () = reads => {}
+        }
+        client.put(WATCHED, "", None).await?;
+        expect_event(&mut events).await
+    }
+
     async fn check_loads(&self, users: &[&str], rng: &mut StdRng) -> Result<()> {
         let mut loads = loads(self.add_users(users).await?.as_deref());
         loads.shuffle(rng);
-        let quiet = users.last().copied();
-        let mut modest = self.connect(quiet).await?;
+        let users = or_anonymous(users);
+        // This one makes no call during a load.
+        let mut modest = self.connect(users[0]).await?;
         let mut events = modest.watch("modest", None).await?;
         ensure!(is_created(&mut events).await?);
-        let mut idle = Vec::new();
-        for (name, load) in loads {
-            eprintln!("users {users:?}: {name}");
-            let run = timeout(TIMEOUT, self.run(&load, users.first().copied()));
-            idle.push(run.await.context(name)?);
-            // Growing keys take what the load has left. Their puts may be refused meanwhile.
-            let has_keys = async || store_keys(&modest, name, 4_000, 6 << 20).await.is_ok();
-            Polling::new(TIMEOUT, 200)
-                .until("the keys", has_keys)
-                .await?;
-            let is_served = async || {
-                let served = self.serve_newcomer(quiet).await;
-                served.inspect_err(|error| eprintln!("  {error:#}")).is_ok()
-            };
-            let served = Polling::new(TIMEOUT, 500).until("a newcomer", is_served);
-            let served = timeout(NEWCOMER_TIMEOUT, Box::pin(served)).await;
-            served.with_context(|| format!("a newcomer is locked out by {name}"))??;
-            modest.put("modest", "", None).await?;
-            expect_event(&mut events).await.context(name)?;
-        }
+        let run_loads = async |client: &Client| {
+            let mut idle = Vec::new();
+            for (name, load) in loads {
+                eprintln!("users {users:?}: {name}");
+                let run = timeout(TIMEOUT, self.run(&load, users[0]));
+                idle.push(run.await.context(name)?);
+                // Growing keys take what the load has left. Their puts may be refused meanwhile.
+                let has_keys = async || store_keys(client, name, 4_000, 6 << 20).await.is_ok();
+                Polling::new(TIMEOUT, 200)
+                    .until("the keys", has_keys)
+                    .await?;
+                self.await_newcomers(&users).await.context(name)?;
+                modest.put("modest", "", None).await?;
+                expect_event(&mut events).await.context(name)?;
+            }
+            Ok(())
+        };
+        self.beside_healthy_client(users[0], run_loads).await?;
         ensure!(self.metric(REFUSALS).await? > 0, "the loads met no limit");
         Ok(())
     }
+
+    async fn check_reconnecting(&self, users: &[&str]) -> Result<()> {
+        let token = self.add_users(users).await?;
+        let script = Script::watch(WATCHED, 0, 1);
+        let script = token
+            .as_deref()
+            .into_iter()
+            .fold(script, Script::with_token);
+        let users = or_anonymous(users);
+        let settle = async |_: &Client| {
+            let mut crowd = Crowd::default();
+            // Each step is small, so that the healthy client is never the longest idle one.
+            for _ in 0..RECONNECTING / 100 {
+                crowd.add(&self.address, &script, Pace::Greedy, 100);
+                sleep(Duration::from_millis(100)).await;
+            }
+            self.await_calm().await?;
+            let watchers = self.metric("etcd_debugging_mvcc_watcher_total").await?;
+            let evictions = self.metric(EVICTIONS).await?;
+            eprintln!("users {users:?}: {watchers} watchers after {evictions} evictions");
+            ensure!(watchers > 1_500, "only {watchers} clients are served");
+            let mut newcomers = Vec::new();
+            for user in users.repeat(3) {
+                newcomers.push(self.await_small_newcomer(user).await?);
+            }
+            Ok(())
+        };
+        self.beside_healthy_client(users[0], settle).await
+    }
+}
+
+fn or_anonymous<'a>(users: &[&'a str]) -> Vec<Option<&'a str>> {
+    if users.is_empty() {
+        return vec![None];
+    }
+    users.iter().copied().map(Some).collect()
 }
 
 async fn is_created(stream: &mut WatchStream) -> Result<bool> {
@@ -250,9 +375,20 @@ async fn store_keys(client: &Client, prefix: &str, length: usize, bytes: usize) 
 async fn a_newcomer_is_served_after_any_load() -> Result<()> {
     let _machine = take_machine().await?;
     let mut rng = StdRng::seed_from_u64(setting("OVERLOAD_SEED", 1)?);
-    for users in [&[][..], &["only"], &["noisy", "quiet"]] {
+    for users in [&["noisy", "quiet"][..], &["only"], &[]] {
         let node = Node::start().await?;
         let outcome = Box::pin(node.check_loads(users, &mut rng)).await;
+        outcome.inspect_err(|_| logs::keep("node", &node.cluster.node(0).log()))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_reconnect_settle() -> Result<()> {
+    let _machine = take_machine().await?;
+    for users in [&[][..], &["noisy", "quiet"]] {
+        let node = Node::start().await?;
+        let outcome = Box::pin(node.check_reconnecting(users)).await;
         outcome.inspect_err(|_| logs::keep("node", &node.cluster.node(0).log()))?;
     }
     Ok(())

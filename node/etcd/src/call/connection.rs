@@ -126,15 +126,10 @@ impl Connection {
         self.buffers.fits()
     }
 
-    /// Makes this a connection of `user`, if that is the first tenant to use it. If that tenant has too many,
-    /// this closes the connection.
+    /// Makes this a connection of `user`, if that is the first tenant to use it.
     pub(crate) fn identify(&self, auth: &AuthStore, user: &str) {
-        if self.account.has_tenant() || !auth.has_neighbors(user) {
-            return;
-        }
-        self.client.join(self.account.assign(user));
-        if !self.account.may_stay() {
-            self.account.abort.raise(Limit::TenantShare);
+        if !self.account.has_tenant() && auth.has_neighbors(user) {
+            self.client.join(self.account.assign(user));
         }
     }
 
@@ -189,6 +184,7 @@ impl Connection {
 
     pub(super) fn count_call(self: &Arc<Self>, kind: CallKind) -> OpenCall {
         let account = &self.account;
+        account.note_call();
         let calls = account.calls.fetch_add(1, Relaxed) + 1;
         let charge = match kind {
             CallKind::WatchStream => {
@@ -223,7 +219,6 @@ impl Connection {
         let fits = call.charge.fits();
         if !fits && !call.is_refused.swap(true, Relaxed) {
             self.open_refusals.fetch_add(1, Relaxed);
-            self.memory.note_refusal();
         }
         fits
     }

@@ -6,14 +6,14 @@ use std::sync::{Arc, OnceLock};
 
 use standby_interface::Limit;
 use standby_interface::budget::Group;
-use tokio::sync::SemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::charged::{Charged, MEMORY_CALL_BYTES, Purpose};
+use super::places::PLACE_PASSES;
 use super::pool::Pool;
-use super::pressure::{Demand, Share, Usage};
+use super::pressure::{Demand, Pressure, Share};
+use super::ranking::Owner;
 use super::tenants::Tenant;
-use crate::error::EtcdError;
 
 /// A connection's charges and calls, and the signals with which the node takes them back.
 #[derive(Debug)]
@@ -22,8 +22,9 @@ pub(crate) struct Account {
     pub(super) charged: Charged,
     pub(super) tenant: OnceLock<Arc<Tenant>>,
     pub address: OnceLock<IpAddr>,
-    /// Whether the client has made a call.
-    pub is_used: AtomicBool,
+    /// The number of its last call among those of all clients, or 0.
+    pub(super) last_call: AtomicU64,
+    has_place: AtomicBool,
     /// The open calls of every kind.
     pub calls: AtomicU64,
     pub watch_streams: AtomicU64,
@@ -67,7 +68,8 @@ impl Account {
             charged: Charged::default(),
             tenant: OnceLock::new(),
             address: OnceLock::new(),
-            is_used: AtomicBool::new(false),
+            last_call: AtomicU64::new(0),
+            has_place: AtomicBool::new(false),
             calls: AtomicU64::new(0),
             watch_streams: AtomicU64::new(0),
             reconnect: Signal::default(),
@@ -94,12 +96,7 @@ impl Account {
         self.charge_if_limited(Purpose::Request)
     }
 
-    /// An empty charge for a write; `None` without a limit.
-    pub fn write(self: &Arc<Self>) -> Option<Charge> {
-        self.charge_if_limited(Purpose::Write)
-    }
-
-    fn charge_if_limited(self: &Arc<Self>, purpose: Purpose) -> Option<Charge> {
+    pub fn charge_if_limited(self: &Arc<Self>, purpose: Purpose) -> Option<Charge> {
         let has_limit = self.pool.shares.is_some();
         has_limit.then(|| self.charge(purpose, 0))
     }
@@ -116,61 +113,75 @@ impl Account {
 
     /// The holder's share of `amount`. The holder is the connection's tenant, or else the connection.
     fn share(&self, amount: impl Fn(&Charged) -> u64) -> Share {
-        match self.tenant.get() {
-            Some(tenant) => self.pool.tenants.share(amount(&tenant.charged)),
-            None => Share {
-                held: amount(&self.charged),
-                holders: self.pool.charged.connections().max(1),
-            },
-        }
+        let (charged, holders) = match self.tenant.get() {
+            Some(tenant) => (&tenant.charged, self.pool.tenants.count()),
+            None => (&self.charged, self.pool.charged.connections().max(1)),
+        };
+        let held = amount(charged);
+        Share { held, holders }
     }
 
-    /// The largest holding with which the holder's lasting memory is compared.
-    fn largest(&self) -> u64 {
-        if self.has_tenant() {
-            self.pool.largest_for_tenant.load(Relaxed)
-        } else {
-            self.pool.largest_for_connection.load(Relaxed)
+    pub(super) fn owner(&self) -> Owner {
+        let address = Owner::Address(self.address.get().copied());
+        let tenant = |tenant: &Arc<Tenant>| Owner::Tenant(Arc::as_ptr(tenant).addr());
+        self.tenant.get().map_or(address, tenant)
+    }
+
+    pub fn note_call(&self) {
+        let number = self.pool.calls.fetch_add(1, Relaxed) + 1;
+        self.last_call.store(number, Relaxed);
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.reconnect.is_raised() || self.abort.is_raised()
+    }
+
+    /// Takes a [place](super::places) if the connection needs one. Returns whether it may be served.
+    pub fn take_place(&self) -> bool {
+        let pool = &self.pool;
+        if let Some(usage) = pool.check()
+            && usage.pressure() >= Pressure::Short
+            && !self.has_place.load(Relaxed)
+            && pool.ranking.lock().is_large(self.owner())
+        {
+            let has_place = pool.places.take(usage.reserve);
+            self.has_place.store(has_place, Relaxed);
+            return has_place;
         }
+        true
     }
 
     pub fn has_tenant(&self) -> bool {
         self.tenant.get().is_some()
     }
 
-    /// Makes this a connection of the tenant `name`, unless it has one. Returns the tenant's share of the turns.
+    /// Makes this a connection of the tenant `name`, unless it has one, and ends it if that tenant has too many.
+    /// Returns the tenant's share of the turns.
     pub fn assign(&self, name: &str) -> &Group {
-        &self
-            .tenant
-            .get_or_init(|| self.pool.tenants.join(name))
-            .turns
-    }
-
-    /// Whether the connection's tenant may have this connection too.
-    pub fn may_stay(&self) -> bool {
         let pool = &self.pool;
+        let address = self.owner();
+        let tenant = self.tenant.get_or_init(|| pool.tenants.join(name));
+        // The last eighth of the open files is for the tenants that hold few.
         let max = *pool.tenants.connections_max.get().unwrap_or(&u64::MAX);
-        let connections = pool.charged.connections().min(max);
-        let held = self.share(Charged::lasting).held;
-        let is_stopped = |usage: Usage| usage.stops_holder_of(held, self.largest());
-        self.share(Charged::connections).may_take(connections, max)
-            && !pool.check().is_some_and(is_stopped)
-    }
-
-    /// Waits until the connection's tenant may have a write of `bytes` in flight.
-    pub async fn write_permit(&self, bytes: u64) -> Result<Option<SemaphorePermit<'_>>, EtcdError> {
-        let Some(tenant) = self.tenant.get().filter(|_| bytes > 0) else {
-            return Ok(None);
-        };
-        let permit = self.pool.tenants.write_permit(tenant, bytes).await;
-        permit
-            .map(Some)
-            .ok_or(EtcdError::TooManyRequests(Limit::TenantShare))
+        let all = pool.charged.connections().min(max);
+        if all > max - max / 8 && self.share(Charged::connections).exceeds_part_of(all) {
+            self.abort.raise(Limit::TenantShare);
+        } else if !self.take_place() {
+            self.reconnect.raise(Limit::TenantShare);
+            // A client that has got as far as a call does not back off, so its next connection must wait.
+            if self.last_call.load(Relaxed) > 0 {
+                pool.ranking.lock().count_as_large(address);
+            }
+        }
+        &tenant.turns
     }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
+        if *self.has_place.get_mut() && !self.is_leaving() {
+            self.pool.places.advance(PLACE_PASSES);
+        }
         if let Some(tenant) = self.tenant.get() {
             self.pool.tenants.leave(tenant);
         }
@@ -248,9 +259,12 @@ impl Charge {
         };
         let demand = match self.purpose {
             Purpose::Connection => Demand::Connection,
-            Purpose::Stream => Demand::Stream {
-                largest: self.account.largest(),
-            },
+            Purpose::Stream => {
+                let (owner, held) = (self.account.owner(), self.account.charged.lasting());
+                let ranking = pool.ranking.lock();
+                let is_near_top = ranking.is_near_top(owner, held, usage.negligible());
+                Demand::Stream { is_near_top }
+            }
             Purpose::Call => Demand::Call {
                 count: self.account.passing_calls(),
             },
@@ -259,12 +273,7 @@ impl Charge {
             Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
         };
         let is_passing = self.purpose.is_passing();
-        let amount = if is_passing {
-            Charged::passing
-        } else {
-            Charged::lasting
-        };
-        let fits = usage.admits(demand, self.account.share(amount));
+        let fits = usage.admits(demand, self.account.share(Charged::passing));
         if (is_passing && !fits) || (!is_passing && usage.excess() > 0) {
             pool.is_wanted.store(true, Relaxed);
         }

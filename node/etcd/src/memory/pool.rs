@@ -6,10 +6,13 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::charged::{Charged, Purpose};
+use super::places::Places;
 use super::pressure::{Pressure, Usage};
+use super::ranking::Ranking;
 use super::shares::EtcdShares;
 use super::tenants::Tenants;
 
@@ -26,11 +29,11 @@ pub(super) struct Pool {
     pub tenants: Tenants,
     /// By how much the last sample exceeded the keys and the charges.
     uncharged: AtomicI64,
-    /// The most lasting memory that one tenant or address had at the last pass of the reclaimer.
-    pub largest_for_tenant: AtomicU64,
-    /// The same, but with the large connections of an address counted singly. Compared with the total of
-    /// its address, no connection of a client that spreads its streams would ever seem large.
-    pub largest_for_connection: AtomicU64,
+    /// The number of calls that clients have begun.
+    pub calls: AtomicU64,
+    pub places: Places,
+    /// The ranking at the last pass of the reclaimer.
+    pub ranking: Mutex<Ranking>,
     /// Whether a call has been refused since that pass, or a client has added to an excess.
     pub is_wanted: AtomicBool,
     /// Wakes the reclaimer.

@@ -7,9 +7,12 @@
 //! memory returns when a call ends. Each has an amount that it may take at any level but the last, so
 //! that leaked watches stop no write, and stalled uploads no new watch.
 //!
-//! A *holder* is a tenant, or a connection that has none. A small holder is refused or slowed for only two
-//! causes, and the [reclaimer](super::victims) ends both: an [excess](Usage::excess) of lasting memory, or
-//! more passing memory than [stalled calls may keep](Usage::stalled_max).
+//! Passing memory is shared by *holder*: a tenant, or a connection that has none. Lasting memory follows the
+//! [ranking](super::ranking). A small client is refused or slowed for only two causes, and the
+//! [reclaimer](super::victims) ends both: an [excess](Usage::excess) of lasting memory, or more passing memory
+//! than [stalled calls may keep](Usage::stalled_max).
+
+use std::time::Duration;
 
 use crate::limits::MEMORY_WRITE_COPIES;
 
@@ -56,9 +59,9 @@ pub(super) struct Usage {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Demand {
     Connection,
-    /// A stream or a watcher, while the `largest` holder has that much lasting memory.
+    /// A stream or a watcher, for a connection that may be near the top of the ranking.
     Stream {
-        largest: u64,
+        is_near_top: bool,
     },
     /// One of the `count` calls of a connection.
     Call {
@@ -80,16 +83,6 @@ impl Share {
     /// Whether it is more than an equal part of `total`. One part is for those that are not connected yet.
     pub const fn exceeds_part_of(self, total: u64) -> bool {
         self.held > total / (self.holders + 1)
-    }
-
-    /// Whether the tenant may bring the `total` that far. The last eighth of `max` is for those that hold little.
-    pub const fn may_take(self, total: u64, max: u64) -> bool {
-        total
-            <= if self.exceeds_part_of(total) {
-                max - max / 8
-            } else {
-                max
-            }
     }
 }
 
@@ -125,9 +118,21 @@ impl Usage {
         self.negligible() / 4
     }
 
+    /// The passing memory that small holders may take at any level.
+    const fn small_holders_max(&self) -> u64 {
+        2 * self.negligible()
+    }
+
     /// Whether calls take enough to explain the pressure, which will then pass.
     pub const fn is_busy(&self) -> bool {
-        self.passing > 2 * self.negligible()
+        self.passing > self.small_holders_max()
+    }
+
+    /// The usage without the calls that will end or be aborted.
+    pub fn at_rest(&self) -> Self {
+        let ending = self.passing.saturating_sub(self.stalled_max());
+        let total = self.total.saturating_sub(ending);
+        Self { total, ..*self }
     }
 
     /// The lasting memory that clients keep, except to save the node. The allocator cannot return a page that
@@ -139,19 +144,19 @@ impl Usage {
 
     /// The lasting memory that the largest holders must give back to make way for others.
     pub fn excess(&self) -> u64 {
-        let beyond = |total_max, kept| {
-            let needed = self.total.saturating_sub(total_max);
+        let (total, critical) = (self.total, self.threshold(Pressure::Critical));
+        let beyond = |total: u64, total_max, kept| {
+            let needed = total.saturating_sub(total_max);
             needed.min(self.lasting.saturating_sub(kept))
         };
-        let full = self.threshold(Pressure::Full);
-        let critical = self.threshold(Pressure::Critical);
+        let guaranteed = self.lasting_guaranteed();
         if self.is_busy() {
             // No watch must end for a burst, and its responses take more than its calls are charged.
-            return beyond(critical + self.passing, self.lasting_guaranteed());
+            return beyond(self.at_rest().total, critical, guaranteed);
         }
         // Both bounds are below those of `is_exhausted`, so that a newcomer fits afterwards.
-        let nearly_critical = critical - self.negligible();
-        beyond(full, self.lasting_guaranteed()).max(beyond(nearly_critical, self.negligible()))
+        let to_save_node = beyond(total, critical - self.negligible(), self.negligible());
+        beyond(total, self.threshold(Pressure::Full), guaranteed).max(to_save_node)
     }
 
     /// Whether no client may take more lasting memory. The margin above what clients keep is for newcomers.
@@ -167,7 +172,18 @@ impl Usage {
             && (self.calls > self.negligible() / 2 || self.is_exhausted())
     }
 
-    /// Whether a holder gets `demand`, if it has `share` of that kind of memory.
+    /// The interval between accepted connections. Refused clients reconnect at once, which would leave no CPU
+    /// for the others. And each connection brings exempt calls, so a full node lets in little more than probes.
+    pub fn accept_delay(&self) -> Option<Duration> {
+        let millis = match self.pressure() {
+            Pressure::None | Pressure::Tight => return None,
+            Pressure::Short => 10,
+            Pressure::Full | Pressure::Critical => 100,
+        };
+        self.is_busy().then_some(Duration::from_millis(millis))
+    }
+
+    /// Whether a holder gets `demand`, if it has `share` of the passing memory.
     pub fn admits(&self, demand: Demand, share: Share) -> bool {
         let pressure = self.pressure();
         match demand {
@@ -175,7 +191,9 @@ impl Usage {
             Demand::Connection | Demand::Stream { .. } if self.is_exhausted() => false,
             // A crowd must not arrive faster than the largest holders leave.
             Demand::Connection => self.excess() <= self.negligible(),
-            Demand::Stream { largest } => !self.stops_holder_of(share.held, largest),
+            Demand::Stream { is_near_top } => {
+                !is_near_top || self.lasting <= self.lasting_guaranteed()
+            }
             Demand::Call { count } => {
                 count <= self.exempt_calls()
                     || self.admits_passing(self.passing, share, count > SMALL_HOLDER_CALLS)
@@ -186,14 +204,6 @@ impl Usage {
                     || self.admits_passing(self.passing.saturating_sub(bytes), share, false)
             }
         }
-    }
-
-    /// Whether a holder of `held` lasting bytes gets no more. That includes those near the `largest`, or
-    /// they would evict each other in turn.
-    pub fn stops_holder_of(&self, held: u64, largest: u64) -> bool {
-        self.pressure() >= Pressure::Short
-            && self.lasting > self.lasting_guaranteed()
-            && held > self.negligible().max(largest / 2)
     }
 
     /// The calls that a connection may have whatever others hold. Thousands of connections could exhaust
@@ -214,11 +224,13 @@ impl Usage {
             || (!is_burst && share.held <= MEMORY_SMALL_PASSING_BYTES);
         match self.pressure() {
             // All holders together take no more by this rule than small ones may at any level.
-            Pressure::Short | Pressure::Full if !share.exceeds_part_of(2 * self.negligible()) => {
+            Pressure::Short | Pressure::Full
+                if !share.exceeds_part_of(self.small_holders_max()) =>
+            {
                 true
             }
             Pressure::Short if is_small => true,
-            _ if is_small => passing <= 2 * self.negligible(),
+            _ if is_small => passing <= self.small_holders_max(),
             _ => passing <= self.negligible(),
         }
     }

@@ -8,66 +8,65 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use standby_interface::Limit;
 
+use super::Memory;
 use super::account::Account;
 use super::charged::{MEMORY_TABLE_ENTRY_BYTES, Purpose, TABLE_ENTRIES_MIN};
-use super::pool::Pool;
-use super::victims::{self, Holder, Owner, Reaction};
+use super::ranking::Ranking;
+use super::victims::{self, Holder, Reaction};
 
 /// Interval between passes. It bounds their cost, and the rate at which new connections replace old ones.
 const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The accounts of the client connections, oldest first. The node's own calls are not among them.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Reclaimer {
-    accounts: Arc<Mutex<BTreeMap<u64, Arc<Account>>>>,
-}
+pub(super) type Accounts = Mutex<BTreeMap<u64, Arc<Account>>>;
 
 /// Makes a connection subject to the reclaimer until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Reclaimable {
-    reclaimer: Reclaimer,
+    memory: Memory,
     number: u64,
 }
 
 impl Drop for Reclaimable {
     fn drop(&mut self) {
-        self.reclaimer.accounts.lock().remove(&self.number);
+        self.memory.used.accounts.lock().remove(&self.number);
     }
 }
 
-impl Reclaimer {
-    pub fn register(&self, account: &Arc<Account>) -> Reclaimable {
-        let mut accounts = self.accounts.lock();
+impl Memory {
+    pub(crate) fn make_reclaimable(&self, account: &Arc<Account>) -> Reclaimable {
+        let mut accounts = self.used.accounts.lock();
         let number = accounts.last_key_value().map_or(0, |(last, _)| last + 1);
         accounts.insert(number, Arc::clone(account));
         Reclaimable {
-            reclaimer: self.clone(),
+            memory: self.clone(),
             number,
         }
     }
 
-    pub async fn run(&self, pool: &Pool) {
+    /// Takes memory back from connections whenever the node is under pressure. It never returns.
+    pub(crate) async fn run_reclaimer(self) {
         loop {
-            pool.under_pressure.notified().await;
-            self.pass(pool);
+            self.used.pool.under_pressure.notified().await;
+            self.reclaim();
             tokio::time::sleep(RECLAIM_INTERVAL).await;
         }
     }
 
-    fn pass(&self, pool: &Pool) {
+    fn reclaim(&self) {
+        let pool = &self.used.pool;
         let is_wanted = pool.is_wanted.swap(false, Relaxed);
-        let accounts: Vec<_> = self.accounts.lock().values().cloned().collect();
+        let accounts: Vec<_> = self.used.accounts.lock().values().cloned().collect();
         let holders: Vec<_> = accounts.iter().map(|account| observe(account)).collect();
         // Under pressure, this also schedules the next pass.
-        let Some(usage) = pool.check() else { return };
-        let largest = |singly_above| victims::largest_holding(&holders, singly_above);
-        pool.largest_for_tenant.store(largest(u64::MAX), Relaxed);
-        pool.largest_for_connection
-            .store(largest(usage.negligible()), Relaxed);
-        for (account, reaction) in accounts
-            .iter()
-            .zip(victims::choose(usage, is_wanted, &holders))
-        {
+        let Some(usage) = pool.check() else {
+            return pool.places.advance(u64::MAX);
+        };
+        pool.places.advance(1);
+        let ranking = Ranking::of(&holders);
+        let reactions = victims::choose(usage, is_wanted, &holders, &ranking);
+        *pool.ranking.lock() = ranking;
+        for (account, reaction) in accounts.iter().zip(reactions) {
             match reaction {
                 Some(Reaction::Reconnect(limit)) => account.reconnect.raise(limit),
                 Some(Reaction::Abort) => account.abort.raise(Limit::LargestHolder),
@@ -89,12 +88,8 @@ fn observe(account: &Account) -> Holder {
     if !awaits_client || has(Purpose::Write) {
         account.reset_stall();
     }
-    let is_leaving = account.reconnect.is_raised() || account.abort.is_raised();
     Holder {
-        owner: match account.tenant.get() {
-            Some(tenant) => Some(Owner::Tenant(Arc::as_ptr(tenant).addr())),
-            None => account.address.get().copied().map(Owner::Address),
-        },
+        owner: account.owner(),
         lasting: account.charged.lasting(),
         passing: account.charged.passing(),
         passing_calls: account.passing_calls(),
@@ -102,11 +97,12 @@ fn observe(account: &Account) -> Holder {
             .charged
             .of(Purpose::Table)
             .saturating_sub(entries_in_use),
-        is_used: account.is_used.load(Relaxed),
+        last_call: account.last_call.load(Relaxed),
         has_calls: calls > 0,
         has_watches: account.watch_streams.load(Relaxed) > 0,
         stalled_for: RECLAIM_INTERVAL * account.stalled_passes.fetch_add(1, Relaxed),
-        leaving_for: is_leaving
+        leaving_for: account
+            .is_leaving()
             .then(|| RECLAIM_INTERVAL * account.leaving_passes.fetch_add(1, Relaxed)),
     }
 }

@@ -5,40 +5,30 @@
 //! the allocator keeps most of their pages for the next clients.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
-use std::hash::Hash;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use standby_interface::Limit;
 
 use super::charged::MEMORY_CONNECTION_BYTES;
 use super::pressure::{Pressure, SEQUENTIAL_CLIENT_CALLS, Usage};
+use super::ranking::{Owner, Ranking};
 use crate::limits::RECONNECT_GRACE;
 
 /// How long a connection may stall, or take to leave, when others need its memory. It covers a lost
 /// packet, and is well within the timeouts of those that wait.
 pub(super) const RECLAIM_GRACE: Duration = Duration::from_secs(1);
 
-/// Whose connections count together: a tenant's, or else those from one address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Owner {
-    Tenant(usize),
-    Address(IpAddr),
-}
-
 /// What a connection holds, in bytes.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Holder {
-    /// `None` on a Unix socket.
-    pub owner: Option<Owner>,
+    pub owner: Owner,
     pub lasting: u64,
     pub passing: u64,
     pub passing_calls: u64,
     /// The part of `lasting` that its past bursts have left in its table of streams.
     pub spare: u64,
-    /// Whether it has ever made a call.
-    pub is_used: bool,
+    /// The number of its last call among those of all clients, or 0.
+    pub last_call: u64,
     pub has_calls: bool,
     pub has_watches: bool,
     /// For how long its calls have waited for the client.
@@ -54,22 +44,14 @@ pub(super) enum Reaction {
     Abort,
 }
 
-/// The most lasting memory that one owner has. A connection without a tenant that holds more than
-/// `singly_above` counts by itself instead.
-pub(super) fn largest_holding(holders: &[Holder], singly_above: u64) -> u64 {
-    let mut totals = HashMap::<_, u64>::new();
-    for (index, holder) in holders.iter().enumerate() {
-        let has_tenant = matches!(holder.owner, Some(Owner::Tenant(_)));
-        let counts_singly = !has_tenant && holder.lasting > singly_above;
-        let group = (holder.owner, counts_singly.then_some(index));
-        *totals.entry(group).or_default() += holder.lasting;
-    }
-    totals.into_values().max().unwrap_or(0)
-}
-
 /// Returns the reaction for each of the `holders`, which are ordered by age, oldest first. `is_wanted`
 /// says whether a call has just been refused, or a client has added to an excess.
-pub(super) fn choose(usage: Usage, is_wanted: bool, holders: &[Holder]) -> Vec<Option<Reaction>> {
+pub(super) fn choose(
+    usage: Usage,
+    is_wanted: bool,
+    holders: &[Holder],
+    ranking: &Ranking,
+) -> Vec<Option<Reaction>> {
     let mut plan = Plan {
         holders,
         reactions: vec![None; holders.len()],
@@ -84,11 +66,8 @@ pub(super) fn choose(usage: Usage, is_wanted: bool, holders: &[Holder]) -> Vec<O
         plan.abort_bursts();
     }
     // An exhausted node slows every client, so it must not stay so once the calls have ended.
-    let ending = usage.passing.saturating_sub(usage.stalled_max());
-    let total = usage.total.saturating_sub(ending);
-    let at_rest = Usage { total, ..usage };
-    if is_wanted || at_rest.is_exhausted() {
-        plan.evict_largest_holders(usage);
+    if is_wanted || usage.at_rest().is_exhausted() {
+        plan.evict(usage, ranking);
     }
     plan.reactions
 }
@@ -135,7 +114,7 @@ impl Plan<'_> {
         for index in ranked {
             let holder = &self.holders[index];
             let is_needed = if holder.has_watches {
-                self.lasting_pressure() >= Pressure::Short
+                self.left.at_rest().pressure() >= Pressure::Short
             } else {
                 self.left.pressure() >= Pressure::Tight && (is_short || !holder.has_calls)
             };
@@ -179,53 +158,24 @@ impl Plan<'_> {
         }
     }
 
-    /// Takes the excess from the owners that hold the most. A leak makes many equal connections, so those
-    /// count together too, and a client that only shares their owner is spared. The oldest of them goes
-    /// first, because the newest may be the one that needs the memory.
-    fn evict_largest_holders(&mut self, before: Usage) {
+    /// Takes the excess from the top of the `ranking`.
+    fn evict(&mut self, before: Usage, ranking: &Ranking) {
         // Aborted calls free more than they were charged, so they must not make the excess seem larger.
         let freed = before.lasting - self.left.lasting;
         let mut excess = before
             .excess()
             .saturating_sub(freed)
             .min(self.left.excess());
-        if excess == 0 {
-            return;
-        }
-        let stays = |holder: &Holder| holder.leaving_for.is_none_or(|time| time >= RECLAIM_GRACE);
-        let mut order = self.ranked(|holder| stays(holder).then_some(()));
-        self.sort_by_running_total(&mut order, |holder| {
-            (holder.owner, holder.lasting, holder.is_used)
-        });
-        self.sort_by_running_total(&mut order, |holder| holder.owner);
-        while excess > 0
-            && let Some(index) = order.pop()
-        {
-            excess = excess.saturating_sub(self.holders[index].lasting);
-            match self.holders[index].leaving_for {
+        for &index in ranking.order.iter().rev() {
+            let holder = &self.holders[index];
+            match holder.leaving_for {
+                _ if excess == 0 => return,
+                _ if self.reactions[index].is_some() => continue,
                 None => self.take(index, Reaction::Reconnect(Limit::LargestHolder)),
                 Some(_) => self.take(index, Reaction::Abort),
             }
+            excess = excess.saturating_sub(holder.lasting);
         }
-    }
-
-    /// Sorts by the lasting memory of each connection and of those before it in its `group`. However many are
-    /// then taken from the end, the last one belongs to the largest group.
-    fn sort_by_running_total<G: Eq + Hash>(&self, order: &mut [usize], group: fn(&Holder) -> G) {
-        let mut totals = HashMap::<G, u64>::new();
-        let mut ranks = vec![0; self.holders.len()];
-        for &index in &*order {
-            let total = totals.entry(group(&self.holders[index])).or_default();
-            *total += self.holders[index].lasting;
-            ranks[index] = *total;
-        }
-        order.sort_by_key(|index| ranks[*index]);
-    }
-
-    /// The pressure that would remain if all calls ended.
-    fn lasting_pressure(&self) -> Pressure {
-        let total = self.left.total.saturating_sub(self.left.passing);
-        Usage { total, ..self.left }.pressure()
     }
 
     /// The holders that have a `rank` and no reaction yet, from the highest. In a tie, the newest is first.

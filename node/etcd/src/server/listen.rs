@@ -6,7 +6,6 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
@@ -19,7 +18,9 @@ use hyper_util::server::conn::auto::{Builder, Connection as HttpConnection};
 use standby_diagnosis::top::Top;
 use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
 use standby_interface::{ConnectionLimits, ConnectionSlots, Limit, Slot, Stream, rate_limited};
-use tokio::sync::{Notify, watch};
+use tokio::io::AsyncReadExt as _;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::body::Body;
@@ -45,14 +46,13 @@ use crate::limits::{
     H2_STREAM_WINDOW_BYTES,
 };
 use crate::listing::ListingBody;
-use crate::memory::Memory;
+use crate::memory::{Memory, Pressure};
 use crate::state::ReadView;
 
-/// Interval between accepted connections while calls are being refused. It is several handshakes long.
-const ACCEPT_OVERLOAD_MS: u64 = 10;
-/// The interval while calls fill the memory. Each connection brings exempt calls, so this lets in little
-/// more than probes and administrators.
-const ACCEPT_FULL_MS: u64 = 100;
+/// The connections without a place that are held. Each takes a few KiB. Further ones are closed at once.
+const HELD_MAX: usize = 1_024;
+/// For how long. Their retries compete with new clients, so it is long. gRPC clients give up after 20 s.
+const HOLD: Duration = Duration::from_mins(10);
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -64,6 +64,7 @@ pub struct ClientServer {
     slots: ConnectionSlots,
     handshakes: Handshakes,
     memory: Memory,
+    held: Arc<Semaphore>,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
     pub(super) signals: PortSignals,
@@ -89,6 +90,7 @@ impl ClientServer {
             slots,
             handshakes: Handshakes::default(),
             memory,
+            held: Arc::new(Semaphore::new(HELD_MAX)),
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             signals: PortSignals::default(),
             top: Top::default(),
@@ -137,6 +139,10 @@ impl ClientServer {
             else {
                 break;
             };
+            let Some(shared) = shared else {
+                tokio::spawn(self.clone().hold(stream, slot));
+                continue;
+            };
             let connection = Connection {
                 shared,
                 server: self.clone(),
@@ -154,10 +160,6 @@ impl ClientServer {
     }
 
     async fn accept(&self, endpoint: &Endpoint) -> Option<(Box<dyn Stream>, Option<SocketAddr>)> {
-        // Refused clients reconnect at once, which would leave no CPU for the others.
-        if self.memory.take_has_refused() {
-            tokio::time::sleep(Duration::from_millis(ACCEPT_OVERLOAD_MS)).await;
-        }
         match endpoint.accept().await {
             Ok((mut stream, address)) => {
                 if let Some(expected) = endpoint.expected() {
@@ -173,24 +175,42 @@ impl ClientServer {
         }
     }
 
-    /// Waits until an accepted connection has memory and a slot. Further ones wait in the kernel's
-    /// accept queue meanwhile.
-    async fn admit(&self, address: Option<SocketAddr>) -> (Arc<call::Connection>, Slot) {
+    /// Waits until an accepted connection has a slot, and memory unless it gets no place. Further ones wait
+    /// in the kernel's accept queue meanwhile.
+    async fn admit(&self, address: Option<SocketAddr>) -> (Option<Arc<call::Connection>>, Slot) {
         let connection = call::Connection::of_client(&self.memory);
         let source = address.as_ref().map(SocketAddr::ip);
         if let Some(source) = source {
             connection.account.address.get_or_init(|| source);
         }
-        if self.memory.is_full_of_calls() {
-            Limit::Connections.record(address);
-            tokio::time::sleep(Duration::from_millis(ACCEPT_FULL_MS)).await;
-        } else if self.memory.has_excess() || !connection.fits() {
+        let has_place = connection.account.take_place();
+        let delay = self.memory.accept_delay();
+        if !has_place || delay.is_some() || !connection.fits() {
             Limit::Connections.record(address);
         }
-        while !connection.fits() {
+        if let Some(delay) = delay {
+            tokio::time::sleep(delay).await;
+        }
+        while has_place && !connection.fits() {
             tokio::time::sleep(CONGESTION_POLL).await;
         }
-        (connection, self.slots.acquire(source).await)
+        let slot = self.slots.acquire(source).await;
+        (has_place.then_some(connection), slot)
+    }
+
+    /// Keeps a client from trying again until the shortage has ended, or it closes the connection.
+    async fn hold(self, mut stream: Box<dyn Stream>, slot: Slot) {
+        let Ok(_held) = self.held.try_acquire() else {
+            return;
+        };
+        let (end, mut discarded) = (Instant::now() + HOLD, [0; 256]);
+        while self.memory.pressure() >= Pressure::Short && Instant::now() < end {
+            let read = timeout(Duration::from_secs(1), stream.read(&mut discarded));
+            let read = slot.eviction().run_until_cancelled_owned(read).await;
+            if matches!(read, None | Some(Ok(Ok(0) | Err(_)))) {
+                return;
+            }
+        }
     }
 
     /// Closes all current connections: sends GOAWAY, waits a grace period for in-flight requests,
@@ -201,7 +221,7 @@ impl ClientServer {
         generation.closing.cancel();
         let limit = Duration::from_millis(CLOSE_GRACE_MS);
         // Connections still open after the grace period are closed forcibly.
-        let _ = tokio::time::timeout(limit, generation.connections.wait()).await;
+        let _ = timeout(limit, generation.connections.wait()).await;
         generation.closed.cancel();
         generation.connections.wait().await;
     }
@@ -251,7 +271,7 @@ impl<S: Handler> Connection<S> {
         {
             self.shared.identify(&auth, name);
         }
-        !self.shared.account.abort.is_raised()
+        !self.shared.account.is_leaving()
     }
 
     async fn serve_http(self, established: Established, generation: Generation) {
@@ -282,7 +302,6 @@ impl<S: Handler> Connection<S> {
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
             first_request.call_once(|| {
                 slot.identify();
-                calls.account.is_used.store(true, Relaxed);
                 if let Some(host) = requested_host(&request) {
                     server_name.get_or_init(|| host.to_owned());
                 }

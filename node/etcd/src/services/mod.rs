@@ -16,7 +16,6 @@ pub mod lock;
 pub mod maintenance;
 mod mirror;
 pub mod node;
-mod pacer;
 mod primary_calls;
 mod queue;
 mod root_password;
@@ -25,6 +24,7 @@ mod tenant_quota;
 mod validate;
 pub mod watch;
 pub(crate) mod watch_gate;
+mod write_queue;
 
 #[cfg(test)]
 mod tests;

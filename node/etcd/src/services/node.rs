@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use standby_core::{ClusterId, Epoch, Micros};
 use standby_interface::{Limit, Replication, ReplicationError, Role, RoleInfo};
-use tokio::sync::{SemaphorePermit, watch};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::forwarding::Forwarding;
 use super::guard::Guard;
-use super::pacer::Pacer;
 use super::space_probe::SpaceProbe;
 use super::validate;
+use super::write_queue::WriteQueue;
 use crate::auth::AuthOptions;
 use crate::call::Call;
 use crate::command::{self, Caller, Command};
@@ -25,7 +25,7 @@ use crate::limits::{
     DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, MEMORY_WRITE_COPIES,
     QUOTA_KEY_OVERHEAD_BYTES,
 };
-use crate::memory::Charge;
+use crate::memory::{Charge, Purpose};
 use crate::pb::etcdserverpb::{PutRequest, ResponseHeader};
 use crate::state::{Outcome, ReadView};
 
@@ -117,7 +117,7 @@ struct Shared<R> {
     /// `u64::MAX` means no quota.
     quota_bytes: AtomicU64,
     space_probe: SpaceProbe,
-    pacer: Pacer,
+    write_queue: WriteQueue,
     cluster_id: u64,
     member_id: u64,
 }
@@ -188,7 +188,7 @@ impl<R: Replication<Outcome>> Node<R> {
         let quota_bytes = quota_bytes.unwrap_or(u64::MAX);
         parts.view.set_quota(quota_bytes);
         let cluster_id = cluster_id(&status.cluster_id);
-        let pacer = Pacer::new(parts.view.memory().limit());
+        let write_queue = WriteQueue::new(parts.view.memory().limit());
         let shared = Shared {
             cluster_id,
             guard: Arc::new(Guard::new(parts.view.clone(), auth, cluster_id)),
@@ -201,7 +201,7 @@ impl<R: Replication<Outcome>> Node<R> {
             limits,
             quota_bytes: AtomicU64::new(quota_bytes),
             space_probe: SpaceProbe::default(),
-            pacer,
+            write_queue,
         };
         Self {
             shared: Arc::new(shared),
@@ -292,8 +292,8 @@ impl<R: Replication<Outcome>> Node<R> {
         &self.shared.space_probe
     }
 
-    pub(super) fn pacer(&self) -> &Pacer {
-        &self.shared.pacer
+    pub(super) fn write_queue(&self) -> &WriteQueue {
+        &self.shared.write_queue
     }
 
     /// Changes the quota, after the disk was resized.
@@ -384,33 +384,31 @@ impl<R: Replication<Outcome>> Node<R> {
 
     /// Reserves memory for a write, waits for its tenant's earlier writes, and checks the quotas. Hold the
     /// result until the write is applied.
-    pub(super) async fn admit<'a>(
-        &'a self,
-        extensions: &'a http::Extensions,
+    pub(super) async fn admit(
+        &self,
+        extensions: &http::Extensions,
         caller: Option<&Caller>,
         cost_bytes: u64,
-        puts: impl FnOnce() -> Vec<PutRequest>,
-    ) -> Result<(Option<Charge>, Option<SemaphorePermit<'a>>), EtcdError> {
+        puts: impl Fn() -> Vec<PutRequest>,
+    ) -> Result<(Option<Charge>, Option<OwnedSemaphorePermit>), EtcdError> {
         let account = Call::account_of(extensions, self.view().memory());
-        let mut memory = account.write();
+        let mut memory = account.charge_if_limited(Purpose::Write);
         if memory
             .as_mut()
             .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))
         {
             return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
         }
-        let mut permit = account.write_permit(cost_bytes).await?;
+        let mut permit = None;
         // This comes first, because a tenant's refusal must not raise the store's alarm.
         if let Some(Caller { user, .. }) = caller
             && cost_bytes > 0
-            && self.may_be_full(user)
+            && (account.has_tenant() || self.may_be_full(user))
         {
             let connection = Arc::as_ptr(account).addr();
-            // Slowed writes would hold all of the tenant's permits, and its renewals would wait for those.
-            let step_aside = || permit = None;
             // Boxed, so that the futures of other writes stay small.
-            Box::pin(self.restrain_tenant(user, connection, puts(), cost_bytes, step_aside))
-                .await?;
+            let turn = Box::pin(self.restrain_tenant(user, connection, cost_bytes, puts));
+            permit = Some(turn.await?);
         }
         let checked = self.check_quota(cost_bytes);
         self.space_probe().record(cost_bytes, checked.is_err());

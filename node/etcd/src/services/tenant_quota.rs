@@ -8,9 +8,9 @@ mod rule;
 use standby_diagnosis::text::escape;
 use standby_diagnosis::usage::TenantUsage;
 use standby_interface::{Limit, Replication};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::node::Node;
-use super::pacer;
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{PutRequest, TxnRequest};
@@ -67,7 +67,8 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     /// The standing of `user` with only what counts against `puts`, if it is full even so.
-    fn full_standing(&self, user: &str, puts: &[PutRequest]) -> Option<Standing> {
+    fn full_standing(&self, user: &str, puts: impl Fn() -> Vec<PutRequest>) -> Option<Standing> {
+        let puts = self.may_be_full(user).then(puts)?;
         let keys = puts.iter().map(|put| &put.key[..]);
         let (stored, inherited_bytes) = self.view().ledger()?.counted_against(user, keys)?;
         self.standing(stored, inherited_bytes)
@@ -108,52 +109,57 @@ impl<R: Replication<Outcome>> Node<R> {
             .any(|usage| usage.disk_bytes >= usage.quota_bytes)
     }
 
-    /// Whether the writes of `user` need [`Self::restrain_tenant`].
     pub(super) fn may_be_full(&self, user: &str) -> bool {
         self.overall_standing(user)
             .is_some_and(|standing| standing.is_full())
     }
 
-    /// Refuses a write if it makes a full tenant grow, and otherwise waits for its turn. Before such a
-    /// wait it calls `step_aside`. `connection` is any number that tells open connections apart.
+    /// Refuses a write if it makes a full tenant grow, and otherwise waits for its turn. `connection` is
+    /// any number that tells open connections apart.
     pub(super) async fn restrain_tenant(
         &self,
         user: &str,
         connection: usize,
-        puts: Vec<PutRequest>,
         cost_bytes: u64,
-        step_aside: impl FnOnce(),
-    ) -> Result<(), EtcdError> {
-        let mut checked = self.check_growth(user, &puts);
-        if checked.is_err() {
+        puts: impl Fn() -> Vec<PutRequest>,
+    ) -> Result<OwnedSemaphorePermit, EtcdError> {
+        if self.check_growth(user, &puts).is_err() {
             // A follower may not have applied the key's last change yet.
             self.catch_up().await?;
-            checked = self.check_growth(user, &puts);
-        }
-        if let Some(standing) = checked?
-            && let Some(allowed_bytes) = standing.bytes_per_retention()
-        {
-            step_aside();
-            let pause = pacer::time_for(cost_bytes, allowed_bytes, self.limits().retention);
-            let turn = self.pacer().take_turn(user, connection, cost_bytes, pause);
-            turn.await.ok_or_else(|| refusal(user, &standing))?;
-            // The key may have been deleted meanwhile.
             self.check_growth(user, &puts)?;
+        }
+        let standing = || self.full_standing(user, &puts);
+        let pause = || standing()?.pause_after(cost_bytes, self.limits().retention);
+        let (queue, before) = (self.write_queue(), standing());
+        let Some(permit) = queue.take_turn(user, connection, cost_bytes, pause).await else {
+            let too_many = EtcdError::TooManyRequests(Limit::TenantShare);
+            return Err(before.map_or(too_many, |standing| refusal(user, &standing)));
+        };
+        // The tenant may have become full meanwhile, or the key been deleted.
+        self.check_growth(user, &puts)?;
+        if pause().is_some() {
             Limit::TenantQuota.record(None);
         }
-        Ok(())
+        Ok(permit)
     }
 
-    /// Refuses `puts` if they make a full tenant grow. Returns its standing if it is full.
-    fn check_growth(&self, user: &str, puts: &[PutRequest]) -> Result<Option<Standing>, EtcdError> {
-        let Some(standing) = self.full_standing(user, puts) else {
-            return Ok(None);
+    /// Refuses `puts` if they make a full tenant grow.
+    fn check_growth(
+        &self,
+        user: &str,
+        puts: impl Fn() -> Vec<PutRequest>,
+    ) -> Result<(), EtcdError> {
+        let Some(standing) = self.full_standing(user, &puts) else {
+            return Ok(());
         };
-        for put in puts {
-            if self.view().grows_beyond(put, standing.growth_max_bytes())? {
+        for put in puts() {
+            if self
+                .view()
+                .grows_beyond(&put, standing.growth_max_bytes())?
+            {
                 return Err(refusal(user, &standing));
             }
         }
-        Ok(Some(standing))
+        Ok(())
     }
 }

@@ -24,7 +24,8 @@ pub fn usage(level: Pressure, lasting_mib: u64, passing_mib: u64) -> Usage {
     usage
 }
 
-const STREAM: Demand = Demand::Stream { largest: 20 * MIB };
+const STREAM: Demand = Demand::Stream { is_near_top: false };
+const TOP_STREAM: Demand = Demand::Stream { is_near_top: true };
 
 const fn share(held: u64) -> Share {
     Share {
@@ -59,8 +60,8 @@ fn large_holders_are_refused_before_small_ones() {
     let large = 11 * MIB;
     for (demand, held, level) in [
         (Demand::Connection, 0, Some(Critical)),
-        (STREAM, large, Some(Short)),
-        (STREAM, 9 * MIB, Some(Critical)),
+        (TOP_STREAM, 0, Some(Short)),
+        (STREAM, 0, Some(Critical)),
         (Demand::Call { count: 9 }, 72 << 10, Some(Short)),
         (Demand::Call { count: 5 }, 40 << 10, Some(Full)),
         (Demand::Call { count: 4 }, 32 << 10, Some(Critical)),
@@ -78,7 +79,7 @@ fn leaked_watches_stop_no_write_and_stalled_uploads_no_new_watch() {
     assert_eq!(refused_from(Demand::Request { bytes }, bytes, 80, 17), None);
     assert!(!usage(Pressure::Full, 80, 1).is_congested());
     assert_eq!(
-        refused_from(STREAM, bytes, 20, 60),
+        refused_from(TOP_STREAM, bytes, 20, 60),
         Some(Pressure::Critical)
     );
 }
@@ -131,4 +132,16 @@ fn whatever_stops_a_small_holder_on_an_idle_node_is_an_excess() {
             );
         }
     }
+}
+
+#[test]
+fn only_calls_that_fill_the_memory_delay_new_connections() {
+    let delays = |passing_mib| {
+        LEVELS.map(|level| {
+            usage(level, 40, passing_mib)
+                .accept_delay()
+                .map_or(0, |delay| delay.as_millis())
+        })
+    };
+    assert_eq!((delays(1), delays(40)), ([0; 4], [0, 10, 100, 100]));
 }

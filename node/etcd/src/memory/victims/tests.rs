@@ -5,11 +5,28 @@ const RECLAIMED: Option<Reaction> = Some(Reaction::Reconnect(Limit::StreamTables
 const EVICTED: Option<Reaction> = Some(Reaction::Reconnect(Limit::LargestHolder));
 const ABORTED: Option<Reaction> = Some(Reaction::Abort);
 
+const EMPTY: Holder = Holder {
+    owner: Owner::Address(None),
+    lasting: 0,
+    passing: 0,
+    passing_calls: 0,
+    spare: 0,
+    last_call: 0,
+    has_calls: false,
+    has_watches: false,
+    stalled_for: Duration::ZERO,
+    leaving_for: None,
+};
+
+fn choose(usage: Usage, is_wanted: bool, holders: &[Holder]) -> Vec<Option<Reaction>> {
+    super::choose(usage, is_wanted, holders, &Ranking::of(holders))
+}
+
 fn idle(spare_mib: u64) -> Holder {
     Holder {
         lasting: spare_mib * MIB,
         spare: spare_mib * MIB,
-        ..Holder::default()
+        ..EMPTY
     }
 }
 
@@ -55,6 +72,16 @@ fn no_client_reconnects_for_a_negligible_gain() {
         choose(usage(Pressure::Full, 70, 0), false, &[idle(1)]),
         [None]
     );
+    // Another client wants memory, but the clients together hold too little to have caused the pressure.
+    for level in [Pressure::Full, Pressure::Critical] {
+        assert_eq!(choose(usage(level, 1, 0), true, &[idle(1)]), [None]);
+    }
+    // If they hold more, the largest pays, and the small table stays.
+    let holders = [idle(1), watching(69, 0)];
+    assert_eq!(
+        choose(usage(Pressure::Full, 70, 0), true, &holders),
+        [None, EVICTED]
+    );
 }
 
 #[test]
@@ -62,7 +89,7 @@ fn stalled_calls_are_aborted_only_once_they_keep_others_out() {
     let uploads = |mib, stalled_for| Holder {
         passing: mib * MIB,
         stalled_for,
-        ..Holder::default()
+        ..EMPTY
     };
     let holders = [
         uploads(30, Duration::ZERO),
@@ -81,7 +108,7 @@ fn at_the_last_level_a_burst_is_aborted_but_a_single_request_only_if_it_stalls()
         passing: 3 * MIB,
         passing_calls,
         stalled_for,
-        ..Holder::default()
+        ..EMPTY
     };
     let at_last_level = |holder| choose(usage(Pressure::Critical, 1, 50), true, &[holder]);
     assert_eq!(at_last_level(puts(1, Duration::ZERO)), [None]);
@@ -94,7 +121,7 @@ fn a_few_small_calls_are_not_aborted_for_the_large_requests_of_others() {
     let calls = |passing_calls, passing| Holder {
         passing,
         passing_calls,
-        ..Holder::default()
+        ..EMPTY
     };
     let mut holders = vec![calls(1, 3 * MIB); 16];
     holders.push(calls(3, 24 << 10));
@@ -127,13 +154,18 @@ fn the_largest_holder_loses_its_streams_to_another_client_and_then_its_connectio
 }
 
 #[test]
-fn the_oldest_of_many_leaked_connections_goes_before_any_other_client() {
-    let mut holders = vec![watching(1, 0); 40];
-    holders[0].is_used = true;
-    holders[1].owner = Some(Owner::Tenant(1));
+fn the_longest_idle_of_many_leaked_connections_goes_before_any_other_client() {
+    let called = |last_call| Holder {
+        last_call,
+        ..watching(1, 0)
+    };
+    let mut holders: Vec<_> = (1..=40).map(called).collect();
+    holders[0] = called(0);
+    holders[1].owner = Owner::Tenant(1);
     holders[2] = watching(10, 0);
+    holders[3] = called(41);
     let mut expected = [None; 40];
-    expected[3] = EVICTED;
+    expected[4] = EVICTED;
     assert_eq!(
         choose(usage(Pressure::Full, 49, 0), true, &holders),
         expected

@@ -5,6 +5,8 @@
 //! history, so the tenant gets some *headroom* beyond its quota. Once that is used, it may write one
 //! headroom in each retention period, which is as fast as compaction frees it again.
 
+use std::time::Duration;
+
 use crate::state::Stored;
 
 /// The headroom is at most the store's free space divided by this, so that it shrinks before a few
@@ -19,6 +21,8 @@ const SMALL_HOLDER_DIVISOR: u64 = 64;
 const MEMORY_PER_DISK_BYTE_MAX: u64 = 16;
 /// What an update may add to a value at first: enough for the status of a terminating namespace or pod.
 const GROWTH_MAX_BYTES: u64 = 4 << 10;
+/// That lasts for this many headrooms. Kubernetes updates a pod about twice before it deletes it.
+const CLEAN_UP_HEADROOMS: u64 = 3;
 /// What an update may add later: enough for a deletion timestamp, or the name of a new leader.
 const GROWTH_MIN_BYTES: u64 = 128;
 /// Nothing may grow once a tenant exceeds its quota by this many times the store's free space. Even
@@ -81,28 +85,26 @@ impl Standing {
         self.counted_bytes().saturating_sub(self.quota_bytes)
     }
 
-    fn headrooms_used(&self) -> u64 {
-        self.excess_bytes() / self.headroom_bytes()
-    }
-
     /// What an update of a full tenant may add to a value. Compaction does not take that back, so it
-    /// halves with each headroom that is used, and ends before the store is full.
+    /// shrinks after a clean-up's worth of updates, and ends before the store is full.
     pub fn growth_max_bytes(&self) -> u64 {
-        if self.excess_bytes() / FREE_SPACE_FACTOR > self.free_disk_bytes {
-            return 0;
+        match self.excess_bytes() {
+            excess if excess / FREE_SPACE_FACTOR > self.free_disk_bytes => 0,
+            excess if excess / CLEAN_UP_HEADROOMS >= self.headroom_bytes() => GROWTH_MIN_BYTES,
+            _ => GROWTH_MAX_BYTES,
         }
-        let halvings = u32::try_from(self.headrooms_used()).unwrap_or(u32::MAX);
-        GROWTH_MAX_BYTES
-            .unbounded_shr(halvings)
-            .max(GROWTH_MIN_BYTES)
     }
 
-    /// What the tenant may write in one retention period; `None` if it is not slowed.
-    pub fn bytes_per_retention(&self) -> Option<u64> {
+    /// How long the tenant must pause after an update of `bytes`; `None` if it is not slowed.
+    pub fn pause_after(&self, bytes: u64, retention: Duration) -> Option<Duration> {
+        let mut allowed_bytes = self.headroom_bytes();
         if self.lacks_memory() {
             // An update takes at most half of its cost in memory, so this fills a quarter of what is free.
-            return Some((self.free_memory_bytes / 2).clamp(1, self.headroom_bytes()));
+            allowed_bytes = (self.free_memory_bytes / 2).clamp(1, allowed_bytes);
+        } else if self.excess_bytes() < allowed_bytes {
+            return None;
         }
-        (self.headrooms_used() > 0).then(|| self.headroom_bytes())
+        let micros = retention.as_micros() * u128::from(bytes) / u128::from(allowed_bytes);
+        Some(Duration::from_micros(micros.try_into().unwrap_or(u64::MAX)).min(retention))
     }
 }

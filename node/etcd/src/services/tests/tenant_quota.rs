@@ -337,8 +337,8 @@ async fn a_renewal_takes_turns_with_the_small_updates_of_another_connection() {
         let cost_bytes = put_cost(&put);
         let turn = f
             .node
-            .restrain_tenant("a", connection, vec![put], cost_bytes, || ());
-        turn.await.unwrap();
+            .restrain_tenant("a", connection, cost_bytes, || vec![put.clone()]);
+        drop(turn.await.unwrap());
         began.elapsed()
     };
     let renewal = async {
@@ -384,6 +384,31 @@ async fn waiting_updates_leave_memory_and_turns_for_others() {
         }
     };
     tokio::join!(flood, others);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slowed_tenants_flood_gets_no_update_of_another_slowed_tenant_refused() {
+    for (key, value_bytes) in [("a/leader", 500), ("a/pod", 3_000), ("a/hot", 100_000)] {
+        let f = slowed(small_machine(), &["a", "b"], 100_000).await;
+        let end = Instant::now() + Duration::from_mins(1);
+        let flood = async |_| {
+            while Instant::now() < end {
+                if f.put_as("a", key, value_bytes).await.is_err() {
+                    sleep(Duration::from_secs(1)).await;
+                }
+            }
+        };
+        let clean_up = async |_| {
+            sleep(Duration::from_secs(1)).await;
+            while Instant::now() < end {
+                f.put_as("b", "b/pod", 3_000).await.expect(key);
+            }
+        };
+        tokio::join!(
+            join_all((0..200).map(&flood)),
+            join_all((0..16).map(&clean_up))
+        );
+    }
 }
 
 #[tokio::test(start_paused = true)]

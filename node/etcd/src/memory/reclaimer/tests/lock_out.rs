@@ -1,5 +1,6 @@
-//! No client locks another out. After any sequence of loads, whose clients stay connected but idle, a
-//! newcomer connects, watches and writes unthrottled within seconds. Only a largest holder pays for that.
+//! No client locks another out. After any sequence of loads, whose clients stay idle and may reconnect, a
+//! newcomer connects, watches and writes unthrottled within seconds. Only a largest owner pays for that, and
+//! the evictions end. Newcomers and bystanders may have a load's user, address and size.
 
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
@@ -15,19 +16,29 @@ const SEEDS: u64 = if cfg!(feature = "system-tests") {
     8
 };
 const MIB: u64 = 1 << 20;
-const DEADLINE: Duration = Duration::from_secs(3);
+const PASSES_PER_S: u32 = 10;
+const DEADLINE_PASSES: u32 = 3 * PASSES_PER_S;
+/// How long a client waits on a connection that got no place, before it tries again.
+const WAIT_PASSES: u32 = 30 * PASSES_PER_S;
 /// The number of owners. The first few are tenants, and the others only have an address.
 const OWNERS: u8 = 4;
 const CALL: (Purpose, u64) = (Purpose::Call, MEMORY_CALL_BYTES);
+const ONE_WATCH: Demands = &[(Purpose::Stream, 9 << 10)];
+const MANY_WATCHERS: Demands = &[(Purpose::Stream, 1 << 10); 200];
+const LEAKED_WATCHERS: Demands = &[(Purpose::Stream, 128 << 10); 1_000];
 
-/// What each client of a load takes.
-const LOADS: [&[(Purpose, u64)]; 9] = [
+/// What a client takes.
+type Demands = &'static [(Purpose, u64)];
+
+/// The clients of the first `SMALL_LOADS` look like healthy ones.
+const SMALL_LOADS: usize = 3;
+const LOADS: [Demands; 9] = [
     // Leaked connections, without a call or with one watch each.
     &[],
-    &[(Purpose::Stream, 9 << 10)],
+    ONE_WATCH,
     // Many watchers, and leaked ones.
     &[(Purpose::Stream, 64 << 10); 8],
-    &[(Purpose::Stream, 128 << 10); 1_000],
+    LEAKED_WATCHERS,
     // What bursts of 20 and of 500 calls leave.
     &[(Purpose::Table, 24 << 10)],
     &[(Purpose::Table, MIB)],
@@ -37,8 +48,34 @@ const LOADS: [&[(Purpose, u64)]; 9] = [
     &[CALL, (Purpose::Frame, 128 << 10)],
 ];
 
-struct Client {
+#[derive(Clone, Copy, PartialEq)]
+enum Habit {
+    /// It is idle, and does not come back.
+    Leaked,
+    /// It is idle, and comes back whenever it is disconnected.
+    Reconnects,
+    /// It makes a call between any two passes.
+    Healthy,
+}
+
+#[derive(Clone, Copy)]
+struct Kind {
     owner: u8,
+    demands: Demands,
+    habit: Habit,
+}
+
+/// Why a client has no connection.
+#[derive(Debug)]
+enum Delay {
+    /// It can try again at once.
+    Brief,
+    /// The listener holds it until the shortage ends, or its time is up.
+    NoPlace,
+}
+
+struct Client {
+    kind: Kind,
     account: Arc<Account>,
     charges: Vec<Charge>,
     ignores_goaway: bool,
@@ -48,6 +85,9 @@ struct Client {
 impl Client {
     fn take(&mut self, (purpose, bytes): (Purpose, u64)) -> bool {
         let charge = self.account.charge(purpose, bytes);
+        if matches!(purpose, Purpose::Stream | Purpose::Call) {
+            self.account.note_call();
+        }
         if !charge.fits() {
             return false;
         }
@@ -58,8 +98,12 @@ impl Client {
         true
     }
 
+    fn take_all(&mut self) -> bool {
+        self.kind.demands.iter().all(|demand| self.take(*demand))
+    }
+
     fn is_leaving(&self) -> bool {
-        self.account.reconnect.is_raised() || self.account.abort.is_raised()
+        self.account.is_leaving()
     }
 }
 
@@ -67,6 +111,9 @@ struct Node {
     memory: Memory,
     tenants: u8,
     clients: Vec<Client>,
+    /// The clients without a connection, each with the passes for which the listener still holds it.
+    waiting: Vec<(Kind, u32)>,
+    evictions: usize,
     rng: StdRng,
     /// Names the run in failures.
     case: String,
@@ -78,42 +125,62 @@ impl Node {
             memory: Memory::new(Some(MEMORY_MIN_BYTES)),
             tenants,
             clients: Vec::new(),
+            waiting: Vec::new(),
+            evictions: 0,
             rng: StdRng::seed_from_u64(seed),
             case: format!("seed {seed}"),
         }
     }
 
-    fn connect(&mut self, owner: u8) -> Option<Client> {
+    /// Takes the steps of the listener, and of a login.
+    fn arrive(&mut self, kind: Kind) -> Result<Client, Delay> {
         let account = self.memory.open_account();
-        account.address.set([127, 0, 0, owner].into()).unwrap();
-        let mut client = Client {
-            owner,
-            charges: Vec::new(),
-            ignores_goaway: self.rng.random(),
+        account.address.set([127, 0, 0, kind.owner].into()).unwrap();
+        let buffers = account.charge(Purpose::Connection, MEMORY_CONNECTION_BYTES);
+        if !account.take_place() {
+            return Err(Delay::NoPlace);
+        }
+        if !buffers.fits() {
+            return Err(Delay::Brief);
+        }
+        if kind.owner < self.tenants {
+            account.note_call();
+            account.assign(&kind.owner.to_string());
+        }
+        let client = Client {
+            kind,
+            charges: vec![buffers],
+            ignores_goaway: kind.habit == Habit::Leaked && self.rng.random(),
             _reclaimable: self.memory.make_reclaimable(&account),
             account,
         };
-        let mut fits = client.take((Purpose::Connection, MEMORY_CONNECTION_BYTES));
-        if fits && owner < self.tenants {
-            client.account.assign(&owner.to_string());
-            fits = client.account.may_stay();
-        }
-        fits.then_some(client)
+        (!client.is_leaving()).then_some(client).ok_or(Delay::Brief)
     }
 
-    /// Adds clients of one kind, until one is refused or they hold a random amount.
-    fn add_load(&mut self) {
-        let load = *LOADS.choose(&mut self.rng).unwrap();
-        // The first owner is a quiet one.
-        let owner = self.rng.random_range(1..OWNERS);
-        let goal = self.memory.client_bytes() + self.rng.random_range(0..120 * MIB);
-        while let Some(mut client) = self.connect(owner) {
-            let has_all = load.iter().all(|demand| client.take(*demand));
-            // A call whose request is refused ends.
-            if has_all || !load.contains(&CALL) {
-                self.clients.push(client);
+    fn connect(&mut self, owner: u8) -> Option<Client> {
+        self.arrive(leaked(owner, &[])).ok()
+    }
+
+    /// Adds a client, and returns whether it got all that it wants.
+    fn add(&mut self, kind: Kind) -> Result<bool, Delay> {
+        let mut client = self.arrive(kind)?;
+        let has_all = client.take_all();
+        // A call whose request is refused ends.
+        if has_all || !kind.demands.contains(&CALL) {
+            self.clients.push(client);
+        }
+        Ok(has_all)
+    }
+
+    /// Adds clients until they hold `bytes`. If one is refused first, a tenth as many again keep trying.
+    fn add_load(&mut self, kind: Kind, bytes: u64) {
+        let goal = self.memory.client_bytes() + bytes;
+        for count in 0.. {
+            if !self.add(kind).is_ok_and(|has_all| has_all) {
+                self.waiting.extend(vec![(kind, 0); count / 10]);
+                return;
             }
-            if !has_all || self.memory.client_bytes() > goal {
+            if self.memory.client_bytes() > goal {
                 return;
             }
         }
@@ -129,75 +196,205 @@ impl Node {
     }
 
     /// The lasting memory of each owner's clients that are not leaving.
-    fn holdings(&self) -> [u64; OWNERS as usize] {
-        let mut held = [0; OWNERS as usize];
+    fn holdings(&self) -> [u64; 256] {
+        let mut held = [0; 256];
         for client in self.clients.iter().filter(|client| !client.is_leaving()) {
-            held[usize::from(client.owner)] += client.account.charged.lasting();
+            held[usize::from(client.kind.owner)] += client.account.charged.lasting();
         }
         held
     }
 
-    /// Runs the reclaimer once, and checks that it evicts only from the largest owners.
+    /// Runs the reclaimer once, and checks that it evicts only idle clients of the largest owners.
     fn pass(&mut self) {
+        // The accept queue is first come, first served, so the next newcomer may be before or behind the waiting.
+        let are_waiting_first: bool = self.rng.random();
+        if !are_waiting_first {
+            self.retry_waiting();
+        }
         let before = self.holdings();
         let staying = self.clients.iter().filter(|client| !client.is_leaving());
         let staying: Vec<_> = staying.collect();
-        self.memory.used.reclaimer.pass(&self.memory.used.pool);
+        for client in staying.iter().filter(|c| c.kind.habit == Habit::Healthy) {
+            client.account.note_call();
+        }
+        self.memory.reclaim();
         let largest_left = self.holdings().into_iter().max().unwrap();
         for client in staying.into_iter().filter(|client| client.is_leaving()) {
+            let Kind { owner, habit, .. } = client.kind;
+            assert!(habit != Habit::Healthy, "{}: a bystander left", self.case);
             let charged = &client.account.charged;
+            let held = before[usize::from(owner)];
             let is_fair = match client.account.reconnect.raised().now_or_never() {
                 None => charged.passing() > 0,
                 Some(Limit::StreamTables) => charged.of(Purpose::Table) > 0,
-                // The newcomer and the bystander count toward their owner too.
-                Some(_) => before[usize::from(client.owner)] + MIB / 3 >= largest_left,
+                // The newcomer counts toward its owner too.
+                Some(_) => held + MIB >= largest_left,
             };
-            assert!(
-                is_fair,
-                "{}: owner {} of {before:?}",
-                self.case, client.owner
-            );
+            assert!(is_fair, "{}: {held} of {largest_left} bytes", self.case);
+            self.evictions += 1;
+            if habit == Habit::Reconnects {
+                self.waiting.push((client.kind, 0));
+            }
         }
         self.clients.retain(|client| {
             !client.is_leaving() || (client.ignores_goaway && !client.account.abort.is_raised())
         });
+        if are_waiting_first {
+            self.retry_waiting();
+        }
     }
 
-    /// Returns whether a new client got 200 watchers and a write, and kept them for a pass.
-    fn serves_newcomer(&mut self, owner: u8) -> bool {
-        let mut newcomer = self.connect(owner);
+    fn retry_waiting(&mut self) {
+        for (kind, passes) in std::mem::take(&mut self.waiting) {
+            if passes > 0 && self.memory.pressure() >= Pressure::Short {
+                self.waiting.push((kind, passes - 1));
+                continue;
+            }
+            match self.add(kind) {
+                Ok(_) => {}
+                Err(Delay::Brief) => self.waiting.push((kind, 0)),
+                Err(Delay::NoPlace) => self.waiting.push((kind, WAIT_PASSES)),
+            }
+        }
+    }
+
+    /// Returns a new client if it got its demands and a write, and kept them for a pass.
+    fn try_newcomer(&mut self, kind: Kind) -> Option<Client> {
+        let mut newcomer = self.arrive(kind).ok();
         let is_served = newcomer.as_mut().is_some_and(|client| {
-            (0..200).all(|_| client.take((Purpose::Stream, 1 << 10)))
+            client.take_all()
                 && client.take(CALL)
                 && client.take((Purpose::Write, 200 << 10))
                 && !self.memory.is_congested()
         });
         self.pass();
-        is_served && newcomer.is_some_and(|client| !client.is_leaving())
+        let mut served = newcomer.filter(|client| is_served && !client.is_leaving())?;
+        // Its write ends.
+        served.charges.truncate(1 + kind.demands.len());
+        Some(served)
+    }
+
+    fn serves_newcomer(&mut self, owner: u8) -> bool {
+        self.try_newcomer(healthy(owner, MANY_WATCHERS)).is_some()
+    }
+
+    fn await_newcomer(&mut self, kind: Kind) -> Client {
+        let served = (0..DEADLINE_PASSES).find_map(|_| self.try_newcomer(kind));
+        let usage = self.memory.used.pool.usage();
+        served.unwrap_or_else(|| panic!("{}: locked out at {usage:?}", self.case))
+    }
+
+    /// The evictions within `seconds`.
+    fn evictions_within(&mut self, seconds: u32) -> usize {
+        let before = self.evictions;
+        (0..seconds * PASSES_PER_S).for_each(|_| self.pass());
+        self.evictions - before
+    }
+
+    fn await_calm(&mut self) {
+        let is_calm = (0..60).any(|_| self.evictions_within(2) == 0);
+        assert!(is_calm, "{}: clients keep displacing each other", self.case);
+    }
+}
+
+const fn leaked(owner: u8, demands: Demands) -> Kind {
+    Kind {
+        owner,
+        demands,
+        habit: Habit::Leaked,
+    }
+}
+
+const fn healthy(owner: u8, demands: Demands) -> Kind {
+    Kind {
+        habit: Habit::Healthy,
+        ..leaked(owner, demands)
+    }
+}
+
+const fn reconnecting(owner: u8, demands: Demands) -> Kind {
+    Kind {
+        habit: Habit::Reconnects,
+        ..leaked(owner, demands)
     }
 }
 
 fn check(tenants: u8) {
     for seed in 0..SEEDS {
         let mut node = Node::new(tenants, seed);
-        // It shares its address with some of the loads.
-        let mut bystander = node.connect(OWNERS - 1).unwrap();
-        assert!(bystander.take((Purpose::Stream, 10 << 10)));
+        // It is older than the loads, shares its address with some, and makes no further call.
+        let mut idle = node.connect(OWNERS - 1).unwrap();
+        assert!(idle.take((Purpose::Stream, 10 << 10)));
         for _ in 0..5 {
-            node.add_load();
+            let number = node.rng.random_range(0..LOADS.len());
+            let demands = LOADS[number];
+            // The first owner is a quiet one.
+            let owner = node.rng.random_range(1..OWNERS);
+            let alike = LOADS[if number < SMALL_LOADS { number } else { 1 }];
+            let bystander = node.await_newcomer(healthy(owner, alike));
+            node.clients.push(bystander);
+
+            let is_lasting = demands.iter().all(|(kind, _)| *kind == Purpose::Stream);
+            let reconnects = is_lasting && node.rng.random();
+            let kind = if reconnects { reconnecting } else { leaked };
+            let bytes = node.rng.random_range(0..120 * MIB);
+            node.add_load(kind(owner, demands), bytes);
             if node.rng.random() {
                 node.change_store();
             }
-            let owner = *[0, OWNERS - 1].choose(&mut node.rng).unwrap();
-            let passes = DEADLINE.as_millis() / RECLAIM_INTERVAL.as_millis();
-            let is_served = (0..passes).any(|_| node.serves_newcomer(owner));
-            assert!(
-                is_served,
-                "seed {seed} is locked out at {:?}",
-                node.memory.used.pool.usage()
-            );
-            assert!(!bystander.is_leaving(), "seed {seed} evicted a bystander");
+            for owner in [0, owner] {
+                let demands = *[alike, MANY_WATCHERS].choose(&mut node.rng).unwrap();
+                node.await_newcomer(healthy(owner, demands));
+            }
+            assert!(!idle.is_leaving(), "seed {seed}: the idle bystander left");
         }
+        node.await_calm();
+    }
+}
+
+#[test]
+fn a_leaker_pays_for_the_other_clients_of_its_user() {
+    let mut node = Node::new(1, 0);
+    let mut old = node.connect(0).unwrap();
+    assert!(!node.add(leaked(0, LEAKED_WATCHERS)).unwrap());
+    node.memory.used.pool.keys.store(2 * MIB, Relaxed);
+    node.pass();
+    assert_eq!(node.memory.pressure(), Pressure::Short);
+    assert!(old.take(ONE_WATCH[0]) && node.serves_newcomer(0));
+    assert!(!node.clients[0].take(ONE_WATCH[0]));
+    node.memory.used.pool.keys.store(9 * MIB, Relaxed);
+    assert!(node.serves_newcomer(0));
+    assert!(node.clients.iter().all(Client::is_leaving) && !old.is_leaving());
+}
+
+#[test]
+fn the_longest_idle_of_equal_connections_goes_first() {
+    for tenants in [0, 1] {
+        let mut node = Node::new(tenants, 0);
+        for _ in 0..3 {
+            node.add(healthy(0, ONE_WATCH)).unwrap();
+        }
+        node.add_load(leaked(0, ONE_WATCH), 120 * MIB);
+        // Each pass checks that the healthy ones stay.
+        assert!(node.evictions_within(3) > 100);
+    }
+}
+
+#[test]
+fn clients_that_reconnect_settle_and_lock_no_other_out() {
+    // They have one address, one user, or many addresses.
+    for (tenants, owners) in [(0, 1), (2, 1), (0, 250)] {
+        let mut node = Node::new(tenants, 0);
+        for owner in (1..=owners).cycle().take(2_500) {
+            node.waiting.push((reconnecting(owner, ONE_WATCH), 0));
+        }
+        node.await_calm();
+        assert!(node.clients.len() > 2_000 && node.waiting.len() > 200);
+        assert!(node.serves_newcomer(0));
+        node.await_newcomer(healthy(1, ONE_WATCH));
+        // That includes two rounds in which all that wait try again.
+        let evictions = node.evictions_within(65);
+        assert!(evictions < 100, "{evictions} with {owners} owners");
     }
 }
 
@@ -282,6 +479,18 @@ fn a_few_clients_do_not_displace_each_other_when_the_store_causes_the_pressure()
 }
 
 #[test]
+fn two_api_servers_stop_displacing_each_other_when_the_store_causes_the_pressure() {
+    let mut node = Node::new(0, 0);
+    for owner in [0, 1].repeat(61) {
+        node.add(reconnecting(owner, ONE_WATCH)).unwrap();
+    }
+    node.memory.record_sample(118 * MIB);
+    node.await_calm();
+    assert!(node.clients.len() > 70);
+    assert!(node.serves_newcomer(2));
+}
+
+#[test]
 fn a_tenant_is_served_beside_a_leak_that_is_spread_over_large_connections() {
     let mut node = Node::new(1, 0);
     assert!(add_connections(&mut node, 0, 110, 0));
@@ -289,4 +498,18 @@ fn a_tenant_is_served_beside_a_leak_that_is_spread_over_large_connections() {
     node.memory.used.pool.keys.store(4 * MIB, Relaxed);
     assert_eq!(node.memory.pressure(), Pressure::Short);
     assert!((0..30).any(|_| node.serves_newcomer(0)));
+}
+
+#[test]
+fn a_tenant_pays_for_the_connections_and_streams_that_it_spreads() {
+    let streams: Demands = &[(Purpose::Stream, 60 << 10)];
+    for demands in [&[], streams] {
+        let mut node = Node::new(2, 0);
+        node.add_load(reconnecting(1, demands), 120 * MIB);
+        // The last owner stands for root, which is no tenant.
+        for owner in [0, 2].repeat(30) {
+            let other = node.await_newcomer(healthy(owner, streams));
+            node.clients.push(other);
+        }
+    }
 }

@@ -3,7 +3,6 @@ mod lock_out;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 
 use super::*;
-use crate::memory::Memory;
 use crate::memory::victims::RECLAIM_GRACE;
 
 /// Returns whether `account` counts as stalled after many passes, with `between` before each.
@@ -26,7 +25,7 @@ fn an_upload_stalls_only_when_no_more_of_it_arrives() {
 fn a_write_that_waits_for_the_node_is_no_stall() {
     let account = Memory::new(Some(MEMORY_MIN_BYTES)).open_account();
     let _response = account.charge(Purpose::Frame, 64 << 10);
-    let mut write = account.write().unwrap();
+    let mut write = account.charge(Purpose::Write, 0);
     assert!(write.grow(1 << 20));
     assert!(!stalls(&account, || ()));
     drop(write);
