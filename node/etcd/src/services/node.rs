@@ -18,12 +18,13 @@ use super::validate;
 use super::write_queue::WriteQueue;
 use crate::auth::AuthOptions;
 use crate::call::Call;
+use crate::command::Command::{DeleteRange, RevokeLease, Txn};
 use crate::command::{self, Caller, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
 use crate::limits::{
-    DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS, MEMORY_WRITE_COPIES,
-    QUOTA_KEY_OVERHEAD_BYTES,
+    DEFAULT_QUOTA_BYTES, DELETION_MIN_FREE_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS,
+    MEMORY_WRITE_COPIES, QUOTA_KEY_OVERHEAD_BYTES,
 };
 use crate::memory::{Charge, Purpose};
 use crate::pb::etcdserverpb::{PutRequest, ResponseHeader};
@@ -433,7 +434,12 @@ impl<R: Replication<Outcome>> Node<R> {
         caller: Option<Caller>,
     ) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
-        let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
+        // Each deleted key takes a record. If the disk cannot hold those, all later reads wait for space.
+        let may_delete = matches!(command, DeleteRange(_) | RevokeLease(_) | Txn(_)) && frees_space;
+        if may_delete && self.view().free_disk_bytes() < DELETION_MIN_FREE_BYTES {
+            return Err(EtcdError::NoSpace);
+        }
+        let nests = matches!(&command, Txn(txn) if validate::nests(txn));
         let payload = command::encode_as(command, caller);
         if payload.len() > self.limits().bytes {
             return Err(EtcdError::RequestTooLarge);

@@ -124,6 +124,10 @@ impl ReadView {
         matches!(self.shared.engine.layout(), Layout::Segments { .. })
     }
 
+    pub(crate) fn free_disk_bytes(&self) -> u64 {
+        self.shared.engine.free_bytes()
+    }
+
     /// How the process's memory is divided and used.
     #[must_use]
     pub fn memory(&self) -> &Memory {

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use etcd_client::{Client as Etcd, CompactionOptions, DeleteOptions};
+use etcd_client::{
+    Client as Etcd, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp,
+};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use standby_etcd::limits::DELETION_MIN_FREE_BYTES;
 use standby_store::disk::disk_space;
-use standby_testkit::{ClusterSpec, LoopbackCluster, Tmpfs};
+use standby_testkit::{ClusterSpec, LoopbackCluster, Polling, Tmpfs};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::{Client, ClientError};
 
@@ -341,10 +344,71 @@ async fn restarted_etcd_node_serves_reads_with_any_amount_of_free_space() {
                 context()
             );
         }
-        // A full disk accepts this, as it does a lease's expiry, and later reads wait for it.
-        assert!(reader.delete("doomed", None).await.is_ok(), "{}", context());
-        assert_eq!(reader.get("doomed", None).await.unwrap().count(), 0);
+        // Later reads wait for a deletion, so it is refused unless it can be applied.
+        let has_space = free_bytes(&disk) >= DELETION_MIN_FREE_BYTES;
+        let is_deleted = reader.delete("doomed", None).await.is_ok();
+        assert!(is_deleted || !has_space, "{}", context());
+        let count = reader.get("doomed", None).await.unwrap().count();
+        assert_eq!(count, i64::from(!is_deleted), "{}", context());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_serves_reads_when_a_large_lease_expires_on_a_disk_without_a_free_byte() {
+    const KEYS: i64 = 1_000;
+    const TTL_S: u64 = 2;
+    let disk = Tmpfs::mount(448);
+    let spec = ClusterSpec {
+        nodes: 1,
+        parent: Some(disk.path()),
+        ..ClusterSpec::default()
+    };
+    let mut nodes = LoopbackCluster::start_with(binary(), spec).await.unwrap();
+    let mut writer = client::<Etcd>(&nodes, 0).await;
+    let lease = writer.lease_grant(TTL_S.cast_signed(), None).await.unwrap();
+    let (mut keeper, _answers) = writer.lease_keep_alive(lease.id()).await.unwrap();
+    let renewals = tokio::spawn(async move {
+        while keeper.keep_alive().await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    });
+    for batch in 0..KEYS / 100 {
+        let leased = || Some(PutOptions::new().with_lease(lease.id()));
+        let puts = (0..100).map(|n| TxnOp::put(format!("leased/{batch}/{n}"), "", leased()));
+        let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
+        writer.txn(txn).await.unwrap();
+    }
+    disk.fill(u64::MAX).unwrap();
+    renewals.abort();
+
+    let count = async |reader: &mut Etcd| {
+        let all = GetOptions::new().with_prefix().with_count_only();
+        let read = reader.get("leased/", Some(all)).await;
+        read.expect("reads go on").count()
+    };
+    for is_restarted in [false, true] {
+        if is_restarted {
+            nodes.kill(0).unwrap();
+            nodes.start_node(0).await.unwrap();
+            nodes.promote(0, true).await.unwrap();
+            nodes.go_alone(0).await.unwrap();
+            nodes.wait_serving(0).await.unwrap();
+        }
+        let mut reader = client::<Etcd>(&nodes, 0).await;
+        tokio::time::sleep(Duration::from_secs(2 * TTL_S + 1)).await;
+        assert_eq!(count(&mut reader).await, KEYS);
+        let deleted = reader.delete("leased/", Some(DeleteOptions::new().with_prefix()));
+        let refusal = deleted.await.unwrap_err().to_string();
+        assert!(refusal.contains("database space exceeded"), "{refusal}");
+        assert_eq!(count(&mut reader).await, KEYS);
+    }
+
+    disk.free().unwrap();
+    let reader = client::<Etcd>(&nodes, 0).await;
+    let has_expired = async || count(&mut reader.clone()).await == 0;
+    let expiry = Polling::new(Duration::from_mins(1), 200).until("the expiry", has_expired);
+    expiry.await.unwrap();
+    assert_eq!(nodes.node(0).log().matches("node started").count(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
