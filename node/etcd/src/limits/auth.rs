@@ -1,0 +1,28 @@
+//! Authentication.
+
+/// Maximum size of the name of a user or role. It is part of engine keys and of tokens.
+pub const AUTH_NAME_BYTES_MAX: usize = 1_024;
+/// Maximum size of a request to the Auth service. Many can wait for bcrypt at once.
+pub const AUTH_REQUEST_BYTES_MAX: usize = 16 << 10;
+/// Interval at which the primary reads `--root-password-file`.
+pub const AUTH_CHECK_MS: u64 = 1_000;
+/// How long a request waits for auth to be enabled on a node with `--root-password-file`.
+pub const AUTH_READY_WAIT_MS: u64 = 3_000;
+/// Polling interval of that wait.
+pub const AUTH_READY_POLL_MS: u64 = 50;
+/// etcd's default bcrypt cost.
+pub const BCRYPT_COST: u32 = 10;
+/// bcrypt uses no more of a password.
+pub const PASSWORD_BYTES_MAX: usize = 72;
+/// Password hashing may use the CPUs divided by this, and at least one.
+pub const PASSWORD_CPU_DIVISOR: usize = 2;
+/// Maximum number of passwords that wait to be hashed, or to be verified for one user.
+pub const PASSWORD_QUEUE_MAX: usize = 1_024;
+/// How long a password waits for its turn.
+pub const PASSWORD_WAIT_MS: u64 = 15_000;
+/// Maximum number of users whose verified password is remembered.
+pub const PASSWORDS_REMEMBERED_MAX: usize = 4_096;
+/// etcd's default lifetime of a token.
+pub const TOKEN_TTL_S: u64 = 300;
+/// Maximum number of verified tokens that a node remembers.
+pub const TOKENS_REMEMBERED_MAX: usize = 16_384;
