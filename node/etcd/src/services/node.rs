@@ -1,63 +1,32 @@
-//! What the services share: proposing writes, read barriers, role and quota checks, member IDs and
-//! response headers.
+//! The context that the services share, and its checks of the node's role.
+
+mod admission;
+mod clock;
+mod identity;
+mod proposals;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use standby_core::{ClusterId, Epoch, Micros};
-use standby_interface::{Limit, Replication, ReplicationError, Role, RoleInfo};
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use standby_core::Micros;
+use standby_interface::{Replication, Role, RoleInfo};
+use tokio::sync::watch;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use super::forwarding::Forwarding;
 use super::guard::Guard;
 use super::space_probe::SpaceProbe;
-use super::validate;
 use super::write_queue::WriteQueue;
 use crate::auth::AuthOptions;
-use crate::call::Call;
-use crate::command::Command::{DeleteRange, RevokeLease, Txn};
-use crate::command::{self, Caller, Command};
 use crate::error::EtcdError;
 use crate::lessor::Lessor;
-use crate::limits::{
-    DEFAULT_QUOTA_BYTES, DELETION_MIN_FREE_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS,
-    MEMORY_WRITE_COPIES, QUOTA_KEY_OVERHEAD_BYTES,
-};
-use crate::memory::{Charge, Purpose};
-use crate::pb::etcdserverpb::{PutRequest, ResponseHeader};
+use crate::limits::{DEFAULT_QUOTA_BYTES, MAX_REQUEST_BYTES, MAX_TXN_OPS};
 use crate::state::{Outcome, ReadView};
 
-/// A monotonic clock, replaceable in tests.
-pub trait Clock: Send + Sync + 'static {
-    /// The time since an arbitrary starting point.
-    fn now(&self) -> Micros;
-}
-
-/// The process's monotonic clock.
-#[derive(Clone, Copy, Debug)]
-pub struct MonotonicClock {
-    start: std::time::Instant,
-}
-
-impl MonotonicClock {
-    /// A clock that starts now.
-    #[must_use]
-    pub fn start() -> Self {
-        Self {
-            start: std::time::Instant::now(),
-        }
-    }
-}
-
-impl Clock for MonotonicClock {
-    fn now(&self) -> Micros {
-        let micros = self.start.elapsed().as_micros();
-        Micros(u64::try_from(micros).expect("uptime in microseconds fits in u64"))
-    }
-}
+pub use clock::{Clock, MonotonicClock};
+pub use identity::{cluster_id, member_id};
 
 /// The dependencies of a [`Node`].
 pub struct NodeParts<R> {
@@ -133,41 +102,6 @@ impl<R> Clone for Node<R> {
     }
 }
 
-/// A node's etcd member ID before any data loss. It is stable and never 0. It does not depend on
-/// the volume ID, because nodes do not know all of each other's.
-#[must_use]
-pub fn member_id(name: &str) -> u64 {
-    hash(&[name.as_bytes()])
-}
-
-/// A cluster's etcd cluster ID before any data loss. It is stable and never 0.
-#[must_use]
-pub fn cluster_id(cluster: &ClusterId) -> u64 {
-    hash(&[cluster.0.as_bytes()])
-}
-
-/// Derives an ID for the given history. IDs change after acknowledged writes were discarded, so
-/// that clients can detect it.
-fn id_in_history(number: u64, history: u64) -> u64 {
-    if history == 0 {
-        return number;
-    }
-    hash(&[&number.to_le_bytes(), &history.to_le_bytes()])
-}
-
-/// 64-bit FNV-1a: stable across versions, and the inputs are not adversarial.
-pub(crate) fn hash(parts: &[&[u8]]) -> u64 {
-    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
-    let hash = parts
-        .iter()
-        .flat_map(|part| part.iter())
-        .fold(OFFSET, |hash, byte| {
-            (hash ^ u64::from(*byte)).wrapping_mul(PRIME)
-        });
-    hash.max(1)
-}
-
 impl<R: Replication<Outcome>> Node<R> {
     /// Creates the shared context, with etcd's default limits.
     pub fn new(parts: NodeParts<R>) -> Self {
@@ -228,12 +162,6 @@ impl<R: Replication<Outcome>> Node<R> {
         }
     }
 
-    /// Whether a switchover is in progress. A request that sees one was admitted before the proxy
-    /// began to hold requests, so it must be forwarded like a request of the HA port.
-    fn is_switching_over(&self) -> bool {
-        self.switchover.as_ref().is_some_and(|check| check())
-    }
-
     pub(super) fn forwarding(&self) -> Option<&Forwarding> {
         self.forwarding.as_deref()
     }
@@ -273,22 +201,6 @@ impl<R: Replication<Outcome>> Node<R> {
         self.shared.clock.now()
     }
 
-    /// This node's etcd member ID.
-    pub fn member_id(&self) -> u64 {
-        id_in_history(self.shared.member_id, self.shared.view.history())
-    }
-
-    /// The etcd member ID of the node `name`.
-    pub fn member_id_of(&self, name: &str) -> u64 {
-        id_in_history(member_id(name), self.shared.view.history())
-    }
-
-    /// The space quota in bytes, if there is one.
-    pub fn quota_bytes(&self) -> Option<u64> {
-        let quota = self.shared.quota_bytes.load(Ordering::Relaxed);
-        (quota != u64::MAX).then_some(quota)
-    }
-
     pub(super) fn space_probe(&self) -> &SpaceProbe {
         &self.shared.space_probe
     }
@@ -297,47 +209,9 @@ impl<R: Replication<Outcome>> Node<R> {
         &self.shared.write_queue
     }
 
-    /// Changes the quota, after the disk was resized.
-    pub fn set_quota(&self, quota_bytes: u64) {
-        let before = self.shared.quota_bytes.swap(quota_bytes, Ordering::Relaxed);
-        if before != quota_bytes {
-            self.view().set_quota(quota_bytes);
-        }
-    }
-
     /// The node's current role.
     pub fn role(&self) -> RoleInfo {
         self.shared.role.borrow().clone()
-    }
-
-    fn epoch(&self) -> Epoch {
-        self.shared.role.borrow().epoch
-    }
-
-    /// Builds a response header for `revision`.
-    pub fn header(&self, revision: i64) -> ResponseHeader {
-        ResponseHeader {
-            cluster_id: id_in_history(self.shared.cluster_id, self.shared.view.history()),
-            member_id: self.member_id(),
-            revision,
-            raft_term: self.epoch().0,
-        }
-    }
-
-    /// Builds a response header for the current revision.
-    pub fn current_header(&self) -> ResponseHeader {
-        self.header(self.shared.view.current_revision())
-    }
-
-    /// Fills in a header's IDs and term, and its revision if that is unset.
-    pub fn complete(&self, header: &mut Option<ResponseHeader>) {
-        let revision = header.as_ref().map_or(0, |header| header.revision);
-        let revision = if revision == 0 {
-            self.shared.view.current_revision()
-        } else {
-            revision
-        };
-        *header = Some(self.header(revision));
     }
 
     /// Rejects a request with `hasleader` metadata while no primary is known.
@@ -366,158 +240,6 @@ impl<R: Replication<Outcome>> Node<R> {
             Role::Primary | Role::PrimaryWaiting | Role::SteppedDown => Ok(()),
             Role::Follower => Err(EtcdError::NotSupportedForLearner),
             Role::Unassigned => Err(EtcdError::NoLeader),
-        }
-    }
-
-    /// Rejects a write if `cost_bytes` more would exceed the quota, or the state fills its memory.
-    pub fn check_quota(&self, cost_bytes: u64) -> Result<(), EtcdError> {
-        if cost_bytes > 0 && (self.exceeds_quota(cost_bytes) || self.view().memory().is_full()) {
-            return Err(EtcdError::NoSpace);
-        }
-        Ok(())
-    }
-
-    /// Whether `cost_bytes` more would exceed the quota on disk.
-    pub fn exceeds_quota(&self, cost_bytes: u64) -> bool {
-        let quota = self.quota_bytes();
-        quota.is_some_and(|quota| self.view().counted_bytes() + cost_bytes >= quota)
-    }
-
-    /// Reserves memory for a write, waits for its tenant's earlier writes, and checks the quotas. Hold the
-    /// result until the write is applied.
-    pub(super) async fn admit(
-        &self,
-        extensions: &http::Extensions,
-        caller: Option<&Caller>,
-        cost_bytes: u64,
-        puts: impl Fn() -> Vec<PutRequest>,
-    ) -> Result<(Option<Charge>, Option<OwnedSemaphorePermit>), EtcdError> {
-        let account = Call::account_of(extensions, self.view().memory());
-        let mut memory = account.charge_if_limited(Purpose::Write);
-        if memory
-            .as_mut()
-            .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))
-        {
-            return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
-        }
-        let mut permit = None;
-        // This comes first, because a tenant's refusal must not raise the store's alarm.
-        if let Some(Caller { user, .. }) = caller
-            && cost_bytes > 0
-            && (account.has_tenant() || self.may_be_full(user))
-        {
-            let connection = Arc::as_ptr(account).addr();
-            // Boxed, so that the futures of other writes stay small.
-            let turn = Box::pin(self.restrain_tenant(user, connection, cost_bytes, puts));
-            permit = Some(turn.await?);
-        }
-        let checked = self.check_quota(cost_bytes);
-        self.space_probe().record(cost_bytes, checked.is_err());
-        checked.map(|()| (memory, permit))
-    }
-
-    /// Whether a request of the maximum size would exceed the quota. Smaller ones may still fit.
-    pub fn is_near_quota(&self) -> bool {
-        self.check_quota(QUOTA_KEY_OVERHEAD_BYTES + self.limits().bytes as u64)
-            .is_err()
-    }
-
-    /// Proposes a command without a caller and waits for its outcome.
-    pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
-        self.write_as(command, None).await
-    }
-
-    /// Proposes a command on behalf of `caller` and waits for its outcome.
-    pub async fn write_as(
-        &self,
-        command: Command,
-        caller: Option<Caller>,
-    ) -> Result<Outcome, EtcdError> {
-        let frees_space = command::frees_space(&command);
-        // Each deleted key takes a record. If the disk cannot hold those, all later reads wait for space.
-        let may_delete = matches!(command, DeleteRange(_) | RevokeLease(_) | Txn(_)) && frees_space;
-        if may_delete && self.view().free_disk_bytes() < DELETION_MIN_FREE_BYTES {
-            return Err(EtcdError::NoSpace);
-        }
-        let nests = matches!(&command, Txn(txn) if validate::nests(txn));
-        let payload = command::encode_as(command, caller);
-        if payload.len() > self.limits().bytes {
-            return Err(EtcdError::RequestTooLarge);
-        }
-        // An undecodable entry would crash every node that applies it, on every start.
-        if nests && command::decode(payload.clone()).is_err() {
-            return Err(EtcdError::TxnTooDeep);
-        }
-        let log = self.replication();
-        let proposed = if self.forwards() {
-            log.propose_anywhere(payload, frees_space).await
-        } else {
-            match log.propose(payload.clone(), frees_space).await {
-                // Nothing was written, so the command still takes effect at most once.
-                Err(ReplicationError::NotPrimary) if self.is_switching_over() => {
-                    log.propose_anywhere(payload, frees_space).await
-                }
-                proposed => proposed,
-            }
-        };
-        match proposed {
-            Ok((_, Outcome::Refused(refusal))) => Err(refusal),
-            Ok((_, outcome)) => Ok(outcome),
-            // The entry may still commit, so the error must not imply that nothing happened.
-            Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
-            Err(error) => Err(self.client_error(error)),
-        }
-    }
-
-    /// Compacts the history before `revision`. Old versions are deleted incrementally.
-    pub async fn compact(&self, revision: i64) -> Result<(), Status> {
-        self.compact_as(revision, None).await
-    }
-
-    pub(super) async fn compact_as(
-        &self,
-        revision: i64,
-        caller: Option<Caller>,
-    ) -> Result<(), Status> {
-        match self.write_as(command::compact(revision), caller).await? {
-            Outcome::Compact(response) => Ok(response.map(drop)?),
-            outcome => Err(outcome_mismatch(&outcome)),
-        }
-    }
-
-    /// Waits until reads are linearizable (V5).
-    pub async fn barrier(&self) -> Result<(), EtcdError> {
-        let log = self.replication();
-        let passed = if self.forwards() {
-            log.read_barrier_anywhere().await
-        } else {
-            match log.read_barrier().await {
-                Err(ReplicationError::NotPrimary | ReplicationError::RoleLost)
-                    if self.is_switching_over() =>
-                {
-                    log.read_barrier_anywhere().await
-                }
-                passed => passed,
-            }
-        };
-        passed.map_err(|error| self.client_error(error))
-    }
-
-    /// Waits for proof that this node is the primary, which no other node can give.
-    pub(super) async fn primacy_barrier(&self) -> Result<(), EtcdError> {
-        let passed = self.replication().read_barrier().await;
-        passed.map_err(|error| self.client_error(error))
-    }
-
-    fn client_error(&self, error: ReplicationError) -> EtcdError {
-        match (&error, self.role().role) {
-            // The request timed out waiting for a view that can acknowledge or for proof of
-            // primacy, or arrived between two primaries. To a client, the cluster has no leader.
-            (ReplicationError::Timeout { .. }, Role::PrimaryWaiting | Role::SteppedDown)
-            | (ReplicationError::NotPrimary, Role::SteppedDown | Role::Unassigned) => {
-                EtcdError::NoLeader
-            }
-            _ => error.into(),
         }
     }
 }

@@ -1,0 +1,119 @@
+//! Proposes commands and waits for read barriers, and maps their failures to errors for clients.
+
+use standby_interface::{Replication, ReplicationError, Role};
+use tonic::Status;
+
+use super::{Node, outcome_mismatch};
+use crate::command::Command::{DeleteRange, RevokeLease, Txn};
+use crate::command::{self, Caller, Command};
+use crate::error::EtcdError;
+use crate::limits::DELETION_MIN_FREE_BYTES;
+use crate::services::validate;
+use crate::state::Outcome;
+
+impl<R: Replication<Outcome>> Node<R> {
+    /// Whether a switchover is in progress. A request that sees one was admitted before the proxy
+    /// began to hold requests, so it must be forwarded like a request of the HA port.
+    fn is_switching_over(&self) -> bool {
+        self.switchover.as_ref().is_some_and(|check| check())
+    }
+
+    /// Proposes a command without a caller and waits for its outcome.
+    pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
+        self.write_as(command, None).await
+    }
+
+    /// Proposes a command on behalf of `caller` and waits for its outcome.
+    pub async fn write_as(
+        &self,
+        command: Command,
+        caller: Option<Caller>,
+    ) -> Result<Outcome, EtcdError> {
+        let frees_space = command::frees_space(&command);
+        // Each deleted key takes a record. If the disk cannot hold those, all later reads wait for space.
+        let may_delete = matches!(command, DeleteRange(_) | RevokeLease(_) | Txn(_)) && frees_space;
+        if may_delete && self.view().free_disk_bytes() < DELETION_MIN_FREE_BYTES {
+            return Err(EtcdError::NoSpace);
+        }
+        let nests = matches!(&command, Txn(txn) if validate::nests(txn));
+        let payload = command::encode_as(command, caller);
+        if payload.len() > self.limits().bytes {
+            return Err(EtcdError::RequestTooLarge);
+        }
+        // An undecodable entry would crash every node that applies it, on every start.
+        if nests && command::decode(payload.clone()).is_err() {
+            return Err(EtcdError::TxnTooDeep);
+        }
+        let log = self.replication();
+        let proposed = if self.forwards() {
+            log.propose_anywhere(payload, frees_space).await
+        } else {
+            match log.propose(payload.clone(), frees_space).await {
+                // Nothing was written, so the command still takes effect at most once.
+                Err(ReplicationError::NotPrimary) if self.is_switching_over() => {
+                    log.propose_anywhere(payload, frees_space).await
+                }
+                proposed => proposed,
+            }
+        };
+        match proposed {
+            Ok((_, Outcome::Refused(refusal))) => Err(refusal),
+            Ok((_, outcome)) => Ok(outcome),
+            // The entry may still commit, so the error must not imply that nothing happened.
+            Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
+            Err(error) => Err(self.client_error(error)),
+        }
+    }
+
+    /// Compacts the history before `revision`. Old versions are deleted incrementally.
+    pub async fn compact(&self, revision: i64) -> Result<(), Status> {
+        self.compact_as(revision, None).await
+    }
+
+    pub(in crate::services) async fn compact_as(
+        &self,
+        revision: i64,
+        caller: Option<Caller>,
+    ) -> Result<(), Status> {
+        match self.write_as(command::compact(revision), caller).await? {
+            Outcome::Compact(response) => Ok(response.map(drop)?),
+            outcome => Err(outcome_mismatch(&outcome)),
+        }
+    }
+
+    /// Waits until reads are linearizable (V5).
+    pub async fn barrier(&self) -> Result<(), EtcdError> {
+        let log = self.replication();
+        let passed = if self.forwards() {
+            log.read_barrier_anywhere().await
+        } else {
+            match log.read_barrier().await {
+                Err(ReplicationError::NotPrimary | ReplicationError::RoleLost)
+                    if self.is_switching_over() =>
+                {
+                    log.read_barrier_anywhere().await
+                }
+                passed => passed,
+            }
+        };
+        passed.map_err(|error| self.client_error(error))
+    }
+
+    /// Waits for proof that this node is the primary, which no other node can give.
+    pub(in crate::services) async fn primacy_barrier(&self) -> Result<(), EtcdError> {
+        let passed = self.replication().read_barrier().await;
+        passed.map_err(|error| self.client_error(error))
+    }
+
+    fn client_error(&self, error: ReplicationError) -> EtcdError {
+        match (&error, self.role().role) {
+            // The request timed out waiting for a view that can acknowledge or for proof of
+            // primacy, or arrived between two primaries. To a client, the cluster has no leader.
+            (ReplicationError::Timeout { .. }, Role::PrimaryWaiting | Role::SteppedDown)
+            | (ReplicationError::NotPrimary, Role::SteppedDown | Role::Unassigned) => {
+                EtcdError::NoLeader
+            }
+            _ => error.into(),
+        }
+    }
+}
