@@ -20,6 +20,7 @@ mod primary_calls;
 mod queue;
 mod root_password;
 mod space_probe;
+mod sweep;
 mod tenant_quota;
 mod validate;
 pub mod watch;
