@@ -152,20 +152,25 @@ impl Soak<'_> {
             result = Box::pin(etcd_load.run()) => result?,
             result = Box::pin(self.observe(&tallies)) => result?,
         }
-        for (db, tally) in self.clusters.iter().zip(tallies()) {
-            let work = &mut self.results.work;
-            work.insert(format!("{}: requests", db.name), tally.succeeded);
-            work.insert(format!("{}: requests that failed", db.name), tally.failed);
-            let has_few_failures = tally.failed * 100 <= tally.succeeded * FAILED_PERCENT_MAX;
-            ensure(has_few_failures, || format!("{}: {tally:?}", db.name))?;
-        }
         for routine in &routines {
             let counts = routine.counts(self.listener.prometheus()?).await?;
             self.results.work.extend(counts);
         }
-        etcd_load.finish().await?;
+        let [of_etcd, of_zeo] = tallies();
         zeo_load.finish().await?;
+        let of_api_server = etcd_load.finish().await?;
         self.compare_restores().await?;
+        for (server, tally) in [
+            (etcd.name.as_str(), of_etcd),
+            (zeo.name.as_str(), of_zeo),
+            ("kube-apiserver", of_api_server),
+        ] {
+            let work = &mut self.results.work;
+            work.insert(format!("{server}: requests"), tally.succeeded);
+            work.insert(format!("{server}: requests that failed"), tally.failed);
+            let has_few_failures = tally.failed * 100 <= tally.succeeded * FAILED_PERCENT_MAX;
+            ensure(has_few_failures, || format!("{server}: {tally:?}"))?;
+        }
         let undone = self.results.work.iter();
         let mut undone = undone.filter(|(what, count)| **count == 0 && !what.ends_with("failed"));
         let undone = undone.next().map(|(what, _)| what);

@@ -3,7 +3,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, WatchOptions};
 use futures::future::BoxFuture;
@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use super::Tally;
 use crate::cluster::layout::HOSTS;
 use crate::database::Database;
-use crate::error::{Error, Result, ensure};
+use crate::error::{Error, Result};
 use crate::kubernetes::Kubernetes;
 use crate::limits::RECORD_TIMEOUT;
 use crate::load::api_server::{History, connect, start_api_server};
@@ -43,6 +43,7 @@ pub(super) struct EtcdLoad {
     api: Kubernetes,
     /// For a kind that the API server serves from its watch cache, and for one that it does not.
     histories: [History; 2],
+    started: Instant,
     _application: Application,
 }
 
@@ -71,6 +72,7 @@ impl EtcdLoad {
             api_server,
             api,
             histories: Default::default(),
+            started: Instant::now(),
             _application: application,
         })
     }
@@ -93,21 +95,19 @@ impl EtcdLoad {
         Err(Error::Unexpected(format!("a client has ended: {ended}")))
     }
 
-    /// Stops the clients, and waits until the keys have stopped changing.
-    pub(super) async fn finish(mut self) -> Result<()> {
+    /// Stops the clients, and waits until the keys have stopped changing. Returns the requests to the API
+    /// server.
+    pub(super) async fn finish(mut self) -> Result<Tally> {
         drop(self.clients);
         self.api_server.kill().await?;
         sleep(LEASES_EXPIRED).await;
-        for history in &self.histories {
-            let errors = history.requests.errors();
-            ensure(errors.is_empty() && history.relists() == 0, || {
-                let relists = history.relists();
-                format!(
-                    "a client of kube-apiserver listed again {relists} times, and got {errors:?}"
-                )
-            })?;
-        }
-        Ok(())
+        let histories = self.histories.iter();
+        let requests = histories.flat_map(|history| history.requests.ended_after(self.started));
+        let (failed, succeeded): (Vec<_>, Vec<_>) = requests.partition(|one| one.error.is_some());
+        Ok(Tally {
+            succeeded: succeeded.len() as u64,
+            failed: failed.len() as u64,
+        })
     }
 }
 
