@@ -54,6 +54,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     let situation = assess(Context::new(observation, tracker, now));
     timers::update(tracker, observation, &situation, now);
     outage::track(tracker, observation, &situation, now);
+    trials::track_suspects(tracker, observation, now);
 
     let mut planner = Planner::new(Context::new(observation, tracker, now), &situation);
     // Actions are applied in order, and writes may be waiting for a view, so that comes first.

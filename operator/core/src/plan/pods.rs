@@ -178,11 +178,13 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let is_held =
             trial::hold(observation, name).is_some_and(|hold| hold.applies_to_broken_pods());
-        // The last healthy spec could put a new volume on the host that the old one has just left.
+        // The last healthy spec could put a new volume on the host that the old one has just left. That is
+        // better than an outage, which the current spec may be causing.
         let pvc = observation
             .any_node(name)
             .and_then(|facts| facts.pvc.as_ref());
         let avoids_expiring_hosts = pvc.is_none_or(PvcFacts::is_pending)
+            && self.ctx.tracker.outage.is_none()
             && observation
                 .cluster
                 .desired_for(name)

@@ -19,9 +19,12 @@ use crate::spec::last_healthy::Revision;
 use crate::tracker::{Tracker, Writer};
 
 /// How long a pod gets to join the cluster. It gets longer while it shows no error, because it may be
-/// attaching a volume or replaying a log.
-fn start_timeout_ms(facts: &NodeFacts) -> u64 {
-    if facts.is_starting() {
+/// attaching a volume or replaying a log. Kubernetes shows none for a missing Secret either.
+fn start_timeout_ms(ctx: Context<'_>, facts: &NodeFacts) -> u64 {
+    let mut pod = facts.pod.iter();
+    let may_lack_secret = ctx.tracker.refusals.get(Writer::Objects).is_some()
+        && pod.any(|pod| pod.sandbox_pending_since.is_some());
+    if facts.is_starting() && !may_lack_secret {
         limits::POD_STUCK_MS
     } else {
         limits::POD_FAILING_MS
@@ -80,7 +83,8 @@ impl Planner<'_> {
             }
             let why = "it does not run, and there is a newer spec";
             (Revision::Desired, why.to_owned())
-        } else if trial::is_under_trial(observation, name, facts)
+        } else if (trial::is_under_trial(observation, name, facts)
+            || space::has_unknown_spec(observation, name))
             && self.blocks_writes(name, facts, pod)
         {
             let problem = match pod.waiting_reason.as_str() {
@@ -108,7 +112,7 @@ impl Planner<'_> {
         let is_failing = !pod.waiting_reason.is_empty() || !pod.container.has_started();
         let timeout_ms = match hold {
             Some(trial::Hold::RolledBack(_)) => limits::POD_STUCK_MS,
-            _ => start_timeout_ms(facts),
+            _ => start_timeout_ms(self.ctx, facts),
         };
         rollout::is_not_running(facts)
             && is_failing
@@ -131,7 +135,8 @@ impl Planner<'_> {
     /// Whether writes may be waiting for the pod, and it has had enough time to end that.
     fn blocks_writes(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
         let observation = self.ctx.observation;
-        let Some(outage) = &self.ctx.tracker.outage else {
+        // The outage may be much older, if the node has just started or its peer has just returned.
+        let Some(since) = self.ctx.tracker.blame.suspected_since(name) else {
             return false;
         };
         // After a rollback, the next attempt gets more time, or a slow start could never succeed.
@@ -141,14 +146,21 @@ impl Planner<'_> {
         let timeout_ms = if is_starting_again {
             limits::TRIAL_RETRY_MS
         } else {
-            start_timeout_ms(facts)
+            start_timeout_ms(self.ctx, facts)
         };
-        let duration = outage.duration(self.ctx.now);
-        may_block_writes(self.ctx, name, facts)
-            && self
-                .plan
-                .wait_for(duration, tolerated_outage(observation, name, facts))
+        let tolerated = tolerated_outage(observation, name, facts);
+        self.plan.wait_for(self.ctx.now.since(since), tolerated)
             && self.wait_since(pod.since.max(pod.host_ready_since), timeout_ms)
+    }
+}
+
+/// Times for how long each node may have kept writes waiting.
+pub(super) fn track_suspects(tracker: &mut Tracker, observation: &Observation, now: Micros) {
+    for (name, facts) in &observation.nodes {
+        let ctx = Context::new(observation, tracker, now);
+        let is_suspected = may_block_writes(ctx, name, facts);
+        let reports = facts.live().is_some();
+        tracker.blame.suspect(name, is_suspected, reports, now);
     }
 }
 
@@ -165,11 +177,13 @@ pub(super) fn assign_blame(
             tracker.blame.accuse(name);
         }
         let has_old_spec = facts.is_active() && rollout::is_outdated(observation, name);
-        if !may_block_writes(Context::new(observation, tracker, now), name, facts) {
+        let timeout = Micros::from_millis(limits::POD_STUCK_MS);
+        let is_new = facts.pod.iter().any(|pod| now.since(pod.since) < timeout);
+        if tracker.blame.suspected_since(name).is_none() {
             if has_old_spec {
                 tracker.blame.confirm(name);
             }
-        } else if has_old_spec && !facts.is_starting() {
+        } else if has_old_spec && !(facts.is_starting() && is_new) {
             let limit = tolerated_outage(observation, name, facts);
             tracker.blame.old_spec_fails(name, limit, now);
             plan.requeue_within(limit);

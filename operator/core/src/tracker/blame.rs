@@ -22,6 +22,8 @@ struct History {
     replaced_uid: String,
     /// When its host was last unable to start a pod, if that was recently.
     host_unavailable_at: Option<Micros>,
+    /// Whether the node reports, and since when writes may have been waiting for it in that state.
+    suspicion: Option<(bool, Micros)>,
     case: Case,
 }
 
@@ -61,6 +63,18 @@ impl Blame {
             let unavailable_at = &mut history.host_unavailable_at;
             unavailable_at.take_if(|at| now.since(*at) >= limit);
         }
+    }
+
+    /// Notes whether writes may be waiting for `node`. The time starts over when its reports begin or end.
+    pub(crate) fn suspect(&mut self, node: &str, is_suspected: bool, reports: bool, now: Micros) {
+        if let Some(history) = self.0.get_mut(node) {
+            let known = history.suspicion.filter(|(did, _)| *did == reports);
+            history.suspicion = is_suspected.then(|| known.unwrap_or((reports, now)));
+        }
+    }
+
+    pub(crate) fn suspected_since(&self, node: &str) -> Option<Micros> {
+        self.0.get(node)?.suspicion.map(|(_, since)| since)
     }
 
     /// Counts the working pods that `actions` replace with one of the current spec.

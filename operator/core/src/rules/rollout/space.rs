@@ -45,6 +45,12 @@ fn old_limits<'a>(observation: &'a Observation, name: &str) -> Option<&'a Limits
     desired.earlier_limits.get(built_from)
 }
 
+/// Whether the pod `name` has a spec that is neither current nor recorded, such as one that the user
+/// edited again before it was proved.
+pub(crate) fn has_unknown_spec(observation: &Observation, name: &str) -> bool {
+    is_outdated(observation, name) && old_limits(observation, name).is_none()
+}
+
 /// The quota that `limits` give the node of `report`.
 fn quota(limits: &Limits, report: &NodeReport) -> u64 {
     let default = || default_quota(report.disk_total_bytes);
@@ -76,26 +82,36 @@ pub(crate) fn is_raised_for(observation: &Observation, name: &str) -> bool {
     match (old_limits(observation, name), report.memory_full) {
         (Some(old), _) => has_more_room(report, old, new),
         (None, Some(old)) => new.memory.is_none_or(|new| new >> 20 > old >> 20),
-        (None, None) => report.quota_reached,
+        (None, None) => {
+            let mut earlier = observation
+                .cluster
+                .desired_for(name)
+                .earlier_limits
+                .values();
+            report.quota_reached || earlier.any(|old| has_more_room(report, old, new))
+        }
     }
 }
 
-/// Whether the node has the current spec, and is full although it might not be with the last healthy
-/// one. That has a higher limit, or the keys fit the memory of a node that still runs with it.
+/// Whether the node has an unproved spec, and is full although it might not be with the last healthy
+/// one. That has a higher limit, or the data fits another node that still runs with it.
 pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
     let desired = observation.cluster.desired_for(name);
     let report = observation.live_by_name(name);
-    let Some(report) = report.filter(|_| !is_outdated(observation, name)) else {
+    let Some(report) = report.filter(|report| report.quota_reached) else {
         return false;
     };
+    let mut with_old_spec = observation
+        .live_reports()
+        .filter(|other| old_limits(observation, &other.node.name).is_some());
+    if is_outdated(observation, name) {
+        return has_unknown_spec(observation, name)
+            && with_old_spec.any(|other| !other.quota_reached);
+    }
     let old = desired.last_healthy.as_ref();
     let old = old.and_then(|hash| desired.earlier_limits.get(hash));
-    let keys_fit = |other: &NodeReport| {
-        other.memory_full.is_none() && is_outdated(observation, &other.node.name)
-    };
-    report.quota_reached
-        && (old.is_some_and(|old| has_more_room(report, &desired.limits, old))
-            || (report.memory_full.is_some() && observation.live_reports().any(keys_fit)))
+    old.is_some_and(|old| has_more_room(report, &desired.limits, old))
+        || (report.memory_full.is_some() && with_old_spec.any(|other| other.memory_full.is_none()))
 }
 
 /// Whether the primary refuses writes at a limit that the current spec raises.

@@ -248,9 +248,11 @@ fn other_node_under_trial<'a>(
         .filter(|(_, facts)| facts.live().is_some() || !facts.is_host_down())
         .filter(|(other, facts)| *other != name && is_under_trial(observation, other, facts))
         .filter(|(other, facts)| check_healthy(observation, other, facts).is_err())
-        // A resync shows that the spec runs, and may take longer than refused writes can wait.
-        .filter(|(other, _)| {
-            !(is_resyncing(observation, other) && space::writes_await_update(observation))
+        // A resync or a full disk shows that the spec runs, and may last longer than refused writes can wait.
+        .filter(|(other, facts)| {
+            let is_delayed = is_resyncing(observation, other)
+                || facts.live().is_some_and(|report| report.disk_full);
+            !(is_delayed && space::writes_await_update(observation))
         })
         .min_by_key(|(_, facts)| facts.live().is_some())
 }
