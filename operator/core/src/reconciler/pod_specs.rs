@@ -1,6 +1,8 @@
 //! Records the last healthy pod spec of the cluster and of each group, and derives their current
 //! specs. `rules/rollout/trial.rs` explains trials and slots.
 
+use std::collections::BTreeMap;
+
 use standby_api::v1alpha1::HealthyPodSpec;
 
 use crate::model::{Observation, PodFacts};
@@ -15,6 +17,8 @@ use crate::spec::validate::{NodeImage, ValidatedCluster};
 pub(super) struct PodSpecs {
     pub healthy: Vec<HealthyPodSpec>,
     pub previous: Vec<HealthyPodSpec>,
+    /// The specs of the pods of a cluster or group that has no healthy one yet, by their hash.
+    unproved: BTreeMap<String, HealthyPodSpec>,
     /// The cluster may move to the operator's node image.
     pub admitted: bool,
 }
@@ -98,6 +102,10 @@ impl PodSpecs {
     /// whether it found any.
     pub(super) fn infer(&mut self, cluster: &ValidatedCluster, observation: &Observation) -> bool {
         let known = self.healthy.len();
+        self.unproved.retain(|hash, _| {
+            let mut pods = observation.all_nodes().flat_map(|(_, facts)| &facts.pod);
+            pods.any(|pod| pod.built_from.as_ref() == Some(hash))
+        });
         for spec in with_groups(cluster) {
             if self.entry_of(spec).is_some() {
                 continue;
@@ -107,13 +115,15 @@ impl PodSpecs {
                 .filter(|(name, _)| cluster.for_node(name).group == spec.group)
                 .filter_map(|(_, facts)| facts.active_pod().filter(|pod| pod.ready))
                 .collect();
-            let current = Some(built_from(spec));
-            if pods.iter().any(|pod| pod.built_from == current) {
-                self.healthy.push(entry_for(spec, &spec.image));
-            } else {
-                let entry = pods.iter().find_map(|pod| entry_from_pod(spec, pod));
-                self.healthy.extend(entry);
-            }
+            // The user may edit the spec again before a pod of it is ready.
+            let current = built_from(spec);
+            (self.unproved).insert(current.clone(), entry_for(spec, &spec.image));
+            let hashes = pods.iter().filter_map(|pod| pod.built_from.as_ref());
+            let exact = hashes.filter_map(|hash| self.unproved.get_key_value(hash));
+            let exact = exact.max_by_key(|(hash, _)| **hash == current);
+            let entry = exact.map(|(_, entry)| entry.clone());
+            let inferred = || pods.iter().find_map(|pod| entry_from_pod(spec, pod));
+            self.healthy.extend(entry.or_else(inferred));
         }
         self.healthy.len() > known
     }
