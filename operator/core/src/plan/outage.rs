@@ -55,8 +55,8 @@ pub(super) fn track(
         } else if report.role == NodeRole::Primary && report.applied < report.commit {
             outage.note_catch_up(report, format!("{name} is applying its log"), now);
         }
-        // An expansion may take a remount, which follows the timeout of the online resize.
-        let limit = Micros::from_millis(2 * limits::FILE_SYSTEM_RESIZE_MS);
+        // After the timeout of the online resize, a remount follows, which counts as an update.
+        let limit = Micros::from_millis(limits::FILE_SYSTEM_RESIZE_MS);
         let resized_at = tracker.volume_sizes.unchanged_since(name);
         let pvc = facts.pvc.as_ref();
         if report.needs_larger_volume()

@@ -20,7 +20,7 @@ impl Planner<'_> {
         self.try_other_spec(name, facts);
         if let Some(pod) = facts.active_pod()
             && let Some((since, why)) = broken_since(self.ctx, name, facts, pod)
-            && self.wait_since(since, limits::POD_STUCK_MS)
+            && self.wait_since(since, stuck_timeout_ms(self.ctx.observation, name, facts))
             && !self.plan.deletes_a_pod()
             && !self.awaits_trial_pod(name)
         {
@@ -45,6 +45,16 @@ impl Planner<'_> {
             );
             self.plan.emit(EventReason::PodStuckStarting, message);
         }
+    }
+}
+
+/// A full disk whose online resize has timed out has had its time already.
+fn stuck_timeout_ms(observation: &Observation, name: &str, facts: &NodeFacts) -> u64 {
+    let is_full = facts.live().is_some_and(|report| report.disk_full);
+    if is_full && rollout::due(observation, name).is_some_and(|due| due.makes_room) {
+        limits::TRIAL_OUTAGE_MS
+    } else {
+        limits::POD_STUCK_MS
     }
 }
 

@@ -57,6 +57,7 @@ pub(crate) fn check_class_change(observation: &Observation, name: &str) -> Resul
         Some(false) => return Err(Delay::Blocked("that StorageClass does not exist".into())),
         None => return Err(Delay::Waiting("the StorageClass is being read".into())),
     }
+    check_moved_volumes(observation)?;
     check_volume_is_spare(observation, name)?;
     if cluster.policy.may_move(observation.wall) != MayMove::Yes {
         return Err(Delay::Waiting("no maintenance window is open".into()));
@@ -89,7 +90,6 @@ pub(super) fn check_volume_is_spare(observation: &Observation, name: &str) -> Re
     }
     damage::check_redundant(observation, name)?;
     check_data_fits(observation, name)?;
-    check_moved_volumes(observation)?;
     check_others_stable(observation, name).map_err(Delay::Waiting)
 }
 
