@@ -11,7 +11,7 @@ use super::inputs::Inputs;
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
-use crate::model::{LinkState, NodeFacts, NodeRole, Shortage, Stream, role_in};
+use crate::model::{LinkState, NodeFacts, NodeRole, PvcFacts, Shortage, Stream, role_in};
 use crate::rules::damage;
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
@@ -114,6 +114,7 @@ pub(super) fn check_health(
     let Some(report) = facts.live() else {
         // Why the container is not running is more useful than the resulting connection error.
         return Err(match &facts.stream {
+            _ if facts.pvc.iter().any(|pvc| pvc.lost) => "its volume is lost".into(),
             _ if pod.container.exited && !pod.container.termination_message.is_empty() => format!(
                 "its container has terminated ({}): {}",
                 pod.container.exit_reason, pod.container.termination_message
@@ -125,6 +126,9 @@ pub(super) fn check_health(
                 )
             }
             _ if !pod.waiting_reason.is_empty() => pod.waiting_reason.clone(),
+            _ if pod.host.is_none() && facts.pvc.iter().any(PvcFacts::is_pending) => {
+                "its PVC waits for a volume of its storage class".into()
+            }
             Stream::Lost(loss) => loss.to_string().lines().next().unwrap_or("lost").to_owned(),
             Stream::None | Stream::Alive => "it has not reported yet".into(),
         });

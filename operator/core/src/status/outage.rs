@@ -93,7 +93,10 @@ fn remedies(inputs: Inputs<'_>, reason: Reason) -> (Reason, Vec<String>) {
     }
     let lacks_standby = inputs.tracker.timers.standby_missing.started_at().is_some()
         || reason == Reason::SynchronousNodeFailed;
-    let Some(view) = observation.view().filter(|_| lacks_standby) else {
+    let is_full = writes::obstacle(observation) == Some(Obstacle::Space);
+    // An update that raises a limit ends with a switchover, which needs a standby with disk space.
+    let needs_successor = is_full && reason != Reason::DiskFull;
+    let Some(view) = (observation.view()).filter(|_| lacks_standby || needs_successor) else {
         return (reason, Vec::new());
     };
     let mut remedies = Vec::new();
@@ -103,6 +106,7 @@ fn remedies(inputs: Inputs<'_>, reason: Reason) -> (Reason, Vec<String>) {
         let full = facts.live().filter(|report| report.disk_full);
         match full.and_then(|report| shortage::remedy(inputs, report)) {
             Some(remedy) => remedies.push(format!("{name} needs space: {}", remedy.text())),
+            None if !lacks_standby => {}
             None if observation.is_fenced(name) => remedies.push(format!("unfence {name}")),
             None => missing.push(name.as_str()),
         }
@@ -113,7 +117,6 @@ fn remedies(inputs: Inputs<'_>, reason: Reason) -> (Reason, Vec<String>) {
             missing.join(" or ")
         ));
     }
-    let is_full = writes::obstacle(observation) == Some(Obstacle::Space);
     let reason = if is_full {
         reason
     } else {

@@ -60,11 +60,13 @@ pub(super) fn remedy(inputs: Inputs<'_>, report: &NodeReport) -> Option<Remedy> 
     let is_growing = |pvc: &&PvcFacts| {
         inputs.plan.expands(name) || (!is_shared && is_too_small(observation, name, pvc))
     };
+    let makes_room = rollout::due(observation, name).is_some_and(|due| due.makes_room);
     if report.needs_larger_volume()
         && let Some(pvc) = pvc.filter(is_growing)
     {
         return Some(Remedy::Pending(match pvc.expandable {
             Some(false) => volume_replacement(observation, name),
+            _ if makes_room => pending_update(inputs, name),
             _ => format!("its volume is not expanded yet: see `kubectl describe pvc {name}`"),
         }));
     }
@@ -76,16 +78,25 @@ pub(super) fn remedy(inputs: Inputs<'_>, report: &NodeReport) -> Option<Remedy> 
     } else if !report.quota_reached {
         return None;
     } else if space::is_raised_for(observation, name) {
-        return Some(Remedy::Pending(match &inputs.plan.rollout {
-            RolloutStep::Waiting { why, .. } => format!("the update that makes room waits: {why}"),
-            _ => "an update is about to make room".to_owned(),
-        }));
+        return Some(Remedy::Pending(pending_update(inputs, name)));
     } else if report.memory_full.is_some() {
         "raise spec.resources.limits.memory, or delete unneeded keys, then compact"
     } else {
         profile.quota_advice?
     };
     Some(Remedy::EditSpec(advice))
+}
+
+/// What the update that gives `name` more space is waiting for.
+fn pending_update(inputs: Inputs<'_>, name: &str) -> String {
+    let due = rollout::due(inputs.observation, name);
+    let kept = due.filter(|due| due.role_only && due.pod.cordoned);
+    let why = match (kept, &inputs.plan.rollout) {
+        (Some(due), _) => format!("{}, and its pod stays until it is evicted", due.why()),
+        (None, RolloutStep::Waiting { why, .. }) => why.clone(),
+        _ => return "an update is about to make room".to_owned(),
+    };
+    format!("the update that makes room waits: {why}")
 }
 
 /// Whether the volume of `name` is smaller than the spec or its own PVC asks for.
@@ -108,5 +119,8 @@ fn volume_replacement(observation: &Observation, full: &str) -> String {
     }
     let order = rollout::in_replacement_order(observation, is_due);
     let next = order.first().copied().unwrap_or(full);
+    if !observation.is_active(next) {
+        return format!("{problem}: {next} gets one once all other nodes work");
+    }
     format!("{problem}: run `kubectl delete pvc {next} --wait=false`, and {next} resyncs")
 }

@@ -10,7 +10,7 @@ use super::option::{
 };
 use crate::assess::{Situation, standby_targets};
 use crate::health::primary::refusing_replicas;
-use crate::model::{NodeReport, NodeRole, Observation};
+use crate::model::{NodeFacts, NodeReport, NodeRole, Observation};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, data_loss};
 
@@ -118,10 +118,26 @@ pub(super) fn data_loss_options(ctx: Context<'_>, view: &View) -> Vec<ManualOpti
             ..ManualOption::new(ManualAction::AcceptDataLoss, Some(name), cost)
         }
     };
-    data_loss::forced_candidates(ctx, view)
-        .into_iter()
-        .map(option)
-        .collect()
+    let candidates = data_loss::forced_candidates(ctx, view);
+    if !candidates.is_empty() {
+        return candidates.into_iter().map(option).collect();
+    }
+    // A retained volume has no pod, and so no report.
+    let is_surplus = |(name, facts): &(&String, &NodeFacts)| {
+        let mut pvc = facts.pvc.iter();
+        !observation.wanted(name)
+            && !view.needs(name)
+            && pvc.any(|pvc| pvc.is_usable() && !pvc.is_pending())
+    };
+    let add_back = |(name, _): (&String, _)| {
+        let cost = format!(
+            "only if no in-sync node comes back: {name} can be promoted with a data-loss approval \
+             once the spec has it again, so raise spec.instances or restore its replica group"
+        );
+        ManualOption::new(ManualAction::AddNode, Some(name), cost)
+    };
+    let surplus = observation.nodes.iter().filter(is_surplus);
+    surplus.map(add_back).collect()
 }
 
 /// The operator reaches neither the primary nor a standby. Writes may still be succeeding, so no
