@@ -318,12 +318,22 @@ impl Sim {
 
     /// Builds the node's pod of `revision`, or returns the message with which it is refused.
     fn admit_pod(&self, node: &str, revision: Revision) -> Result<Pod, String> {
-        let cluster = self.spec().for_node(node).at(revision);
-        if self.refused.contains(&cluster.image) {
+        let pod = self.build_pod(node, revision);
+        if self.refused.contains(&pod.image) {
             return Err(REFUSAL.to_owned());
         }
+        self.quota_refusal(&pod).map_or(Ok(pod), Err)
+    }
+
+    /// The pod that the node gets under the current spec.
+    pub fn desired_pod(&self, node: &str) -> Pod {
+        self.build_pod(node, Revision::Desired)
+    }
+
+    fn build_pod(&self, node: &str, revision: Revision) -> Pod {
+        let cluster = self.spec().for_node(node).at(revision);
         let spec = pod(cluster, node, None).spec.expect("a pod spec");
-        let pod = Pod {
+        Pod {
             image: cluster.image.clone(),
             memory_limit: capacity::memory_limit(&spec),
             etcd_quota: capacity::flag_bytes(&spec, "--quota-backend-bytes="),
@@ -334,8 +344,7 @@ impl Sim {
             since: self.now(),
             created_at: Some(self.operator.moment().wall),
             ..Pod::default()
-        };
-        self.quota_refusal(&pod).map_or(Ok(pod), Err)
+        }
     }
 
     /// The dry run of the successor of the node's pod, which the quotas still count.
@@ -359,6 +368,8 @@ impl Sim {
     /// Creates a pod of `revision`, or of the other one if the API server accepts only that.
     fn create_pod(&mut self, node: &str, revision: Revision) -> Result<(), Refused> {
         let mut pod = self.admit_pod(node, revision).or_else(|why| {
+            let refused = self.build_pod(node, revision);
+            self.refused_specs.insert(refused.built_from);
             let mut revisions = [Revision::LastHealthy, Revision::Desired].into_iter();
             let accepted = revisions.find_map(|revision| self.admit_pod(node, revision).ok());
             accepted.ok_or(Refused::Object(format!("create Pod {node}: {why}")))

@@ -71,20 +71,56 @@ impl Sim {
         quotas.find_map(|quota| quota.refusal(new, self.pods.values()))
     }
 
+    pub(super) fn fits_quotas_in_place_of(&self, name: &str, new: &Pod) -> bool {
+        let others = self.pods.iter().filter(|(other, _)| *other != name);
+        let others = others.map(|(_, pod)| pod);
+        (self.quotas.iter()).all(|quota| quota.refusal(new, others.clone()).is_none())
+    }
+
     pub fn file_system_bytes(&self, name: &str) -> u64 {
         let pvc = &self.pvcs[name];
         pvc.pending_resize.map_or(pvc.bytes, |(bytes, _)| bytes)
     }
 
     pub fn quota_bytes(&self, name: &str) -> u64 {
-        let half_disk = (self.file_system_bytes(name) - 528 * MIB) / 2;
-        let default = half_disk.min(2_048 * MIB);
-        self.pods[name].etcd_quota.unwrap_or(default)
+        self.quota_of(&self.pods[name], self.file_system_bytes(name))
+    }
+
+    fn quota_of(&self, pod: &Pod, file_system_bytes: u64) -> u64 {
+        let half_disk = (file_system_bytes - 528 * MIB) / 2;
+        let quota = pod.etcd_quota.unwrap_or(half_disk.min(2_048 * MIB));
+        if self.is_etcd() { quota } else { u64::MAX }
+    }
+
+    fn used_bytes(&self, name: &str) -> u64 {
+        self.store.disk + self.volume(name).map_or(0, |volume| volume.used_bytes)
     }
 
     pub fn is_disk_full(&self, name: &str) -> bool {
-        let own = self.volume(name).map_or(0, |volume| volume.used_bytes);
-        self.store.disk + own >= self.file_system_bytes(name)
+        self.used_bytes(name) >= self.file_system_bytes(name)
+    }
+
+    /// Whether the node would accept writes with the limits of `pod`, on a file system of that size.
+    pub fn has_space(&self, name: &str, pod: &Pod, file_system_bytes: u64) -> bool {
+        self.used_bytes(name) < file_system_bytes
+            && self.store.data < self.quota_of(pod, file_system_bytes)
+            && pod
+                .memory_limit
+                .is_none_or(|limit| limit >= self.store.memory)
+    }
+
+    /// Whether the node has reached a limit that a new pod raises, by its spec or by a remount.
+    pub(super) fn gains_space_from_new_pod(&self, name: &str) -> bool {
+        if self.process(name).is_none() {
+            return false;
+        }
+        let (old, new) = (&self.pods[name], self.desired_pod(name));
+        let bytes = self.pvcs[name].bytes;
+        let raises_quota = self.quota_of(&new, bytes) > self.quota_bytes(name);
+        (self.is_disk_full(name) && bytes > self.file_system_bytes(name))
+            || (self.store.data >= self.quota_bytes(name) && raises_quota)
+            || (self.exhausted_memory_limit(name).is_some() && new.memory_limit > old.memory_limit)
+            || (self.is_tenant_full(name) && new.tenant_quota > old.tenant_quota)
     }
 
     /// Whether the node would refuse the writes of the largest tenant as the primary.

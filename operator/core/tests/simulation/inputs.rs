@@ -115,6 +115,16 @@ impl Sim {
         self.last_reports.clear();
     }
 
+    /// Removes the fields of the status that the CRD of an earlier release lacks.
+    pub fn prune_status(&mut self) {
+        let mut status = json!(self.status());
+        status["committed"].take();
+        if let Some(rollout) = status["rollout"].as_object_mut() {
+            rollout.remove("previous");
+        }
+        self.resource.status = serde_json::from_value(status).expect("a status");
+    }
+
     pub fn advance(&mut self, millis: u64) {
         self.operator.advance(millis);
     }
@@ -173,6 +183,15 @@ impl Sim {
     pub fn isolate(&mut self, names: &[&str]) {
         self.isolated = names.iter().map(|name| (*name).to_owned()).collect();
         self.partitioned.extend(self.isolated.clone());
+    }
+
+    /// Lets the operator reach the node again, and all others if it was cut off with them.
+    pub fn reconnect_node(&mut self, name: &str) {
+        self.partitioned.remove(name);
+        if self.isolated.contains(name) {
+            self.partitioned = &self.partitioned - &self.isolated;
+            self.isolated.clear();
+        }
     }
 
     /// Ends all partitions.

@@ -7,6 +7,7 @@ use standby_core::{Micros, View};
 use standby_operator_core::model::{Action, ClusterFacts, check_record};
 use standby_operator_core::plan::Plan;
 use standby_operator_core::reconciler::Round;
+use standby_operator_core::spec::last_healthy::Revision;
 
 use super::{Host, Pod, Sim, Volume, Write};
 
@@ -15,9 +16,16 @@ impl Sim {
         let cluster = &observation.cluster;
         if let Some((next, precondition)) = plan.view_to_record() {
             check_record(precondition, next).expect("the recorded view is valid");
-            if let Some(recorded) = self.recorded().filter(|_| !cluster.sites.is_used()) {
+            let approval = cluster.requests.accept_data_loss.as_ref();
+            let is_approved = approval.is_some_and(|approval| {
+                approval.node == next.primary.name && approval.epoch + 1 == next.epoch.0
+            });
+            if let Some(recorded) = self
+                .recorded()
+                .filter(|_| !cluster.sites.is_used() && !is_approved)
+            {
                 let succession = recorded.check_successor(next);
-                succession.expect("only a change of sites needs an approval");
+                succession.expect("only a change of sites or a loss needs an approval");
             }
         }
         if !cluster.hibernated && !cluster.deleting {
@@ -41,10 +49,15 @@ impl Sim {
     /// Checks that an image which has never started reaches only one of the nodes that may take over.
     pub(super) fn check_new_pod(&self, node: &str, pod: &Pod) {
         let image = &pod.image;
-        let is_untried = !self.started.is_empty() && !self.started.contains(image);
+        // Without an earlier spec, a new cluster or group has no other image to give a pod.
+        let has_choice =
+            |name: &str| self.has_healthy_spec(self.spec().for_node(name).group.as_ref());
+        let is_untried =
+            has_choice(node) && !self.started.is_empty() && !self.started.contains(image);
         // A deleted pod lingers if its host is down.
         let is_gone = |pod: &Pod| pod.deleting_since.is_some() && self.is_host_down(pod);
-        let mut others = (self.pods.iter()).filter(|(name, pod)| *name != node && !is_gone(pod));
+        let mut others = (self.pods.iter())
+            .filter(|(name, pod)| *name != node && !is_gone(pod) && has_choice(name));
         let spreads = is_untried
             && self.broken.contains(image)
             && !pod.never_promoted
@@ -52,9 +65,26 @@ impl Sim {
         assert!(!spreads, "{image} spreads to {node}:\n{}", self.text);
     }
 
+    /// Whether writes have stopped, and the plan gives a full or unreachable node the last healthy spec back.
+    fn is_rescued(&self, name: &str, plan: &Plan) -> bool {
+        let is_rolled_back = plan.actions.iter().any(|planned| {
+            matches!(&planned.action, Action::DeletePod { node, replacement: Some(new), .. }
+                if node == name && new.revision == Revision::LastHealthy)
+        });
+        is_rolled_back
+            && !self.has_written
+            && (self.is_full(name) || self.partitioned.contains(name))
+    }
+
+    fn works(&self, name: &str) -> bool {
+        let mut primary = self.view.iter().map(|_| self.primary());
+        self.follows_or_leads(name) && !primary.any(|primary| self.cannot_append(&primary, name))
+    }
+
     /// Checks that no working pod makes way for one that the API server refuses.
     pub(super) fn check_expendable(&self, node: &str) {
-        let works = self.follows_or_leads(node) && !self.partitioned.contains(node);
+        let stops_writes = !self.has_written && self.is_full(node);
+        let works = self.works(node) && !stops_writes && !self.partitioned.contains(node);
         assert!(
             !works || self.is_subscriber(node),
             "{node} cannot be replaced:\n{}",
@@ -85,13 +115,28 @@ impl Sim {
             self.text
         );
         // A pod that does not work may be replaced even if another is down.
-        let works = disrupted.iter().any(|name| self.follows_or_leads(name));
-        // Nor does a full node wait for a replica that is down.
-        let is_any_full = cluster.wanted.iter().any(|name| self.is_full(name));
-        let is_awaited =
-            |name: &&String| !is_any_full || self.recorded().is_none_or(|view| view.needs(name));
+        let works = disrupted
+            .iter()
+            .any(|name| self.works(name) && !self.is_rescued(name, plan));
+        // Nor does a full primary or standby wait for a replica that is down, if the update gives it space.
+        let is_needed = |name: &String| self.recorded().is_none_or(|view| view.needs(name));
+        // If the operator does not know the spec of a pod, any other may have a higher quota.
+        let may_gain_space = |name: &String| {
+            let desired = cluster.desired_for(name);
+            let is_known = |hash: &String| {
+                *hash == desired.built_from || desired.earlier_limits.contains_key(hash)
+            };
+            self.process(name).is_some()
+                && self.store.data >= self.quota_bytes(name)
+                && !is_known(&self.pods[name].built_from)
+        };
+        let is_urgent = || {
+            let mut needed = cluster.wanted.iter().filter(|name| is_needed(name));
+            needed.any(|name| self.gains_space_from_new_pod(name) || may_gain_space(name))
+        };
+        let is_spared = |name: &String| is_running(name) || (!is_needed(name) && is_urgent());
         assert!(
-            !works || cluster.wanted.iter().filter(is_awaited).all(is_running),
+            !works || cluster.wanted.iter().all(is_spared),
             "a working node is disrupted while another is down:\n{plan}\n{}",
             self.text
         );

@@ -61,10 +61,19 @@ impl Sim {
         let (Some(pod), Some(pvc)) = (self.pods.get(name), self.pvcs.get(name)) else {
             return;
         };
-        let class = pvc.class.as_ref();
-        let can_mount =
-            !pvc.deleting && !pvc.lost && !class.is_some_and(|class| self.broken.contains(class));
-        if pod.deleting_since.is_some() || pod.process.is_some() || !can_mount {
+        if pod.deleting_since.is_some() || pod.process.is_some() {
+            return;
+        }
+        if pvc.deleting || pvc.lost {
+            let pod = self.pods.get_mut(name).expect("the pod exists");
+            pod.unschedulable = pod
+                .host
+                .is_none()
+                .then_some("its persistentvolume is unusable");
+            return;
+        }
+        // The scheduler says nothing while it waits for the provisioner.
+        if pvc.class.iter().any(|class| self.broken.contains(class)) {
             return;
         }
         if pod.host.is_none() {
@@ -102,8 +111,34 @@ impl Sim {
         }
     }
 
+    /// Whether a new pod like `spec` would be admitted, scheduled and started in place of the node's.
+    pub fn could_start(&self, name: &str, spec: &Pod) -> bool {
+        let pod = Pod {
+            last_run: None,
+            ..spec.clone()
+        };
+        let fits = |host: &String| self.accepts(host, &pod) && self.check_fits(&pod, host).is_ok();
+        let has_host = match self.volume(name).and_then(|volume| volume.host.as_ref()) {
+            Some(home) => fits(home),
+            None => self.free_hosts().any(|host| fits(&host)),
+        };
+        let class = match self.pvcs.get(name) {
+            Some(pvc) => &pvc.class,
+            None => &self.spec().storage.storage_class_name,
+        };
+        let mut needs = class.iter().map(String::as_str).chain([name, &pod.image]);
+        has_host
+            && !self
+                .pods
+                .get(name)
+                .is_some_and(|old| self.is_host_down(old))
+            && !needs.any(|needed| self.broken.contains(needed) || self.refused.contains(needed))
+            && !self.lacks_secret(&pod)
+            && self.fits_quotas_in_place_of(name, &pod)
+    }
+
     /// Whether the host has no taint that keeps the pod away.
-    pub(super) fn accepts(&self, host: &str, pod: &Pod) -> bool {
+    pub fn accepts(&self, host: &str, pod: &Pod) -> bool {
         match self.hosts[host] {
             Host::Ready => true,
             Host::Expiring => pod.tolerates_expiry(),
@@ -127,7 +162,7 @@ impl Sim {
     }
 
     /// Whether the kubelet cannot set up the pod's volumes. It does that only before the first start.
-    pub(super) fn lacks_secret(&self, pod: &Pod) -> bool {
+    pub fn lacks_secret(&self, pod: &Pod) -> bool {
         let volumes = pod.spec.volumes.iter().flatten();
         let mut secrets = volumes
             .filter_map(|volume| volume.secret.as_ref())

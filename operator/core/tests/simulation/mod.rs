@@ -35,7 +35,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_api::v1alpha1::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
 use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};
@@ -99,6 +99,8 @@ pub struct Sim {
     pub broken: BTreeSet<String>,
     /// The API server refuses pods with these images.
     pub refused: BTreeSet<String>,
+    /// The hashes of the specs of which it has refused to create a pod.
+    pub refused_specs: BTreeSet<String>,
     /// The Secrets that do not exist. A pod that mounts one gets a host, and stays in `ContainerCreating`.
     pub missing_secrets: BTreeSet<String>,
     /// The nodes that the operator cannot reach.
@@ -109,7 +111,7 @@ pub struct Sim {
     pub muted: BTreeMap<String, Micros>,
     /// Whether new volumes are tied to the host they were created on.
     pub local_volumes: bool,
-    /// Whether a node receives writes only while the primary waits for it.
+    /// Whether a node that has data receives writes only while the primary waits for it.
     pub replicas_lag: bool,
     /// The size of the database on every node. [`Volume::used_bytes`] adds to it on one.
     pub store: Store,
@@ -137,6 +139,8 @@ pub struct Sim {
     /// The primary's log when it last acknowledged a write.
     pub acknowledged: Vec<Write>,
     pub writes: WriteCounts,
+    /// Whether the last write succeeded.
+    pub has_written: bool,
     /// The images with which a container has started.
     started: BTreeSet<String>,
     /// The number of pods that the operator has deleted, including archivers.
@@ -199,6 +203,7 @@ impl Sim {
             counter: 0,
             broken: BTreeSet::new(),
             refused: BTreeSet::new(),
+            refused_specs: BTreeSet::new(),
             missing_secrets: BTreeSet::new(),
             partitioned: BTreeSet::new(),
             isolated: BTreeSet::new(),
@@ -218,6 +223,7 @@ impl Sim {
             allows_invalid_spec: false,
             acknowledged: Vec::new(),
             writes: WriteCounts::default(),
+            has_written: false,
             started: BTreeSet::new(),
             pod_deletions: 0,
             pvc_deletions: Vec::new(),
@@ -279,6 +285,22 @@ impl Sim {
     /// The spec that the operator has in effect.
     pub fn spec(&self) -> &Arc<ValidatedCluster> {
         self.operator.reconciler.spec().cluster().expect("a spec")
+    }
+
+    /// Whether the status records a pod spec for the replica group, or the cluster itself, to return to.
+    pub fn has_healthy_spec(&self, group: Option<&String>) -> bool {
+        let rollout = self.status().rollout.iter();
+        let mut specs = rollout.flat_map(|rollout| &rollout.last_healthy);
+        specs.any(|spec| spec.group.as_ref() == group)
+    }
+
+    pub fn is_etcd(&self) -> bool {
+        self.resource.spec.interface == Interface::Etcd
+    }
+
+    /// Whether the operator is waiting for the response to a view write, and so has not updated the status.
+    pub fn is_writing_view(&self) -> bool {
+        self.view_response.is_some()
     }
 
     pub fn round(&self) -> &Round {

@@ -196,6 +196,7 @@ impl Sim {
                 acknowledged = self.write_to(&name).or(acknowledged);
             }
         }
+        self.has_written = acknowledged.is_some();
         match acknowledged {
             Some(_) => self.writes.succeeded += 1,
             None => self.writes.blocked += 1,
@@ -228,7 +229,9 @@ impl Sim {
                 return disk.is_some_and(|disk| source.feeds(disk));
             }
             let id = self.id(other).expect("the node is running");
-            self.linked(&primary, &id) && (!self.replicas_lag || awaited.contains(&id))
+            let is_resyncing = self.disk(other).is_some_and(|disk| disk.log.is_empty());
+            self.linked(&primary, &id)
+                && (!self.replicas_lag || is_resyncing || awaited.contains(&id))
         };
         let mut receivers = self.running_nodes();
         receivers

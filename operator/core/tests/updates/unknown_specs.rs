@@ -1,10 +1,10 @@
 //! Updates in which the operator does not know the earlier spec of the pods.
 
-use super::changes::Change::*;
 use super::circumstances::Circumstance::{self, *};
-use super::examples::{assert_repaired_within_a_minute, assert_stalled, start};
-use super::remedies;
-use super::run::Run;
+use super::examples::{assert_repaired_within_a_minute, assert_stalled};
+use super::run::{Run, start};
+use crate::walks::administrator::follow_status;
+use crate::walks::changes::Change::*;
 
 fn forget_pod_specs(run: &mut Run) {
     run.sim.resource.status.as_mut().expect("a status").rollout = None;
@@ -43,7 +43,7 @@ fn outages_after_a_restart(circumstances: &'static [Circumstance]) -> Vec<Run> {
 #[track_caller]
 pub fn assert_writes_resume(mut run: Run) {
     run.settle(|_| {});
-    assert!(run.sim.write().is_some(), "{}:\n{}", run.pair, run.sim.text);
+    assert!(run.sim.write().is_some(), "{}", run.sim.text);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_limit_that_an_inferred_spec_hides_can_be_raised_again() {
     for mut run in limits_raised_outside_the_window().map(upgrade_operator) {
         forget_pod_specs(&mut run);
         run.settle(|_| {});
-        remedies::apply(&mut run).unwrap();
+        follow_status(&mut run.sim).unwrap();
         assert_writes_resume(run);
     }
 }
@@ -72,7 +72,7 @@ fn a_full_store_keeps_its_remedy_after_a_change_that_makes_no_room() {
             forget_pod_specs(&mut run);
             run.settle(|_| {});
             assert_stalled(&run.sim, "QuotaReached", "raise spec.etcd.quota");
-            remedies::apply(&mut run).unwrap();
+            follow_status(&mut run.sim).unwrap();
             assert_writes_resume(run);
         }
     }
@@ -82,7 +82,7 @@ fn a_full_store_keeps_its_remedy_after_a_change_that_makes_no_room() {
 fn a_refused_pod_that_cannot_be_rolled_back_has_a_remedy() {
     for mut run in outages_after_a_restart(&[TightPodQuota, TightMemoryQuota, OlderCrd]) {
         assert_stalled(&run.sim, "ObjectRefused", "limited: limits.memory");
-        remedies::apply(&mut run).unwrap();
+        follow_status(&mut run.sim).unwrap();
         assert_writes_resume(run);
     }
 }

@@ -2,10 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::Pair;
-use super::changes::{Change, inverse};
-use super::circumstances::{Circumstance, prune_status};
+use super::circumstances::{Circumstance, cluster_in};
 use crate::simulation::Sim;
+use crate::walks::changes::{Change, inverse};
 
 /// The time that is skipped after each of several steps in a row without progress. The pauses outlast the
 /// operator's timeouts one by one, and the last lets a repeated refusal reach the status.
@@ -13,38 +12,37 @@ const PAUSES_MS: [u64; 4] = [10_000, 60_000, 300_000, 3_000];
 /// The operator never stops replacing a pod that does not start, so only this much time is skipped.
 const SKIPPED_MAX_MS: u64 = 1_500_000;
 const STEPS_MAX: usize = 200;
-/// By this step, a rolling update has replaced its first pod.
-const HALFWAY_STEP: usize = 4;
-const SLOW_API_MS: u64 = 8_000;
 
 #[derive(Clone)]
 pub struct Run {
-    pub pair: Pair,
     pub sim: Sim,
-    patch: Value,
+    circumstances: &'static [Circumstance],
     /// The patch that takes the change back.
     pub undo: Value,
     steps: usize,
 }
 
-impl Run {
-    pub fn start(pair: Pair, mut sim: Sim, patch: Value) -> Self {
-        let undo = inverse(&patch, &json!(sim.resource.spec));
-        sim.allows_invalid_spec = pair.change == Change::Invalid;
-        sim.patch(&patch);
-        Self {
-            pair,
-            sim,
-            patch,
-            undo,
-            steps: 0,
-        }
+pub fn start(change: Change, circumstances: &'static [Circumstance], nodes: u8) -> Run {
+    let mut sim = cluster_in(circumstances, nodes);
+    let patch = change.patch(nodes).expect("a possible change");
+    let undo = inverse(&patch, &json!(sim.resource.spec));
+    sim.note(&format!(
+        "{change:?} in {circumstances:?} with {nodes} nodes"
+    ));
+    sim.patch(&patch);
+    Run {
+        sim,
+        circumstances,
+        undo,
+        steps: 0,
     }
+}
 
+impl Run {
     pub fn restart_operator(&mut self) {
         self.sim.note("the operator restarts");
-        if self.pair.has(Circumstance::OlderCrd) {
-            prune_status(&mut self.sim);
+        if self.circumstances.contains(&Circumstance::OlderCrd) {
+            self.sim.prune_status();
         }
         self.sim.restart_operator();
     }
@@ -72,20 +70,8 @@ impl Run {
     /// Runs one step, and returns whether it made progress. The first step always counts.
     fn step(&mut self) -> bool {
         let before = fingerprint(&self.sim);
-        if self.pair.has(Circumstance::SlowApi) {
-            self.sim.advance(SLOW_API_MS);
-        }
         self.sim.step();
         self.steps += 1;
-        if self.steps == HALFWAY_STEP {
-            if self.pair.has(Circumstance::Repeated) {
-                self.sim.patch(&self.patch);
-            } else if self.pair.has(Circumstance::Undone) {
-                self.sim.patch(&self.undo);
-            } else if self.pair.has(Circumstance::Hibernated) {
-                self.sim.patch(&json!({"hibernated": false}));
-            }
-        }
         self.steps == 1 || fingerprint(&self.sim) != before
     }
 }

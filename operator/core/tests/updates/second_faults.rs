@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use super::changes::Change::*;
 use super::circumstances::Circumstance::*;
-use super::examples::start;
+use super::run::start;
 use super::unknown_specs::assert_writes_resume;
 use crate::simulation::{Host, MIB};
+use crate::walks::changes::Change::*;
 
 #[test]
 fn a_full_replica_that_has_fallen_behind_is_remounted_and_hurries_no_other_pod() {

@@ -10,6 +10,8 @@ use self::Change::*;
 pub const BROKEN: &str = "broken";
 /// The API server refuses pods with this image.
 pub const REFUSED: &str = "refused";
+/// This Secret does not exist until the administrator creates it.
+pub const MISSING_SECRET: &str = "missing";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -18,10 +20,13 @@ pub enum Change {
     BrokenImage,
     RefusedPod,
     UnschedulablePod,
+    MissingSecret,
+    NoTolerations,
     MoreMemory,
     TooLittleMemory,
     HigherQuota,
     TooLowQuota,
+    HigherTenantQuota,
     LargerVolumes,
     SmallerVolumes,
     GrowingVolumes,
@@ -43,15 +48,18 @@ pub enum Change {
 }
 
 impl Change {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 26] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
         UnschedulablePod,
+        MissingSecret,
+        NoTolerations,
         MoreMemory,
         TooLittleMemory,
         HigherQuota,
         TooLowQuota,
+        HigherTenantQuota,
         LargerVolumes,
         SmallerVolumes,
         GrowingVolumes,
@@ -76,6 +84,9 @@ impl Change {
             BrokenImage => json!({"image": BROKEN}),
             RefusedPod => json!({"image": REFUSED}),
             UnschedulablePod => json!({"placement": {"nodeSelector": {"pool": BROKEN}}}),
+            MissingSecret => json!({"tls": {"clientCASecret": {"name": MISSING_SECRET}}}),
+            NoTolerations => json!({"placement": {"tolerations": null}}),
+            HigherTenantQuota => json!({"etcd": {"tenantQuota": "16Mi"}}),
             MoreMemory => json!({"resources": {"limits": {"memory": "768Mi"}}}),
             TooLittleMemory => json!({"resources": {"limits": {"memory": "128Mi"}}}),
             HigherQuota => json!({"etcd": {"quota": "900Mi"}}),
@@ -169,6 +180,6 @@ fn every_field_of_the_spec_has_a_kind_of_change() {
     let differing: Vec<&String> = fields.symmetric_difference(&classified).collect();
     assert!(
         differing.is_empty(),
-        "tests/pairs/fields.txt and the CRD differ in {differing:?}"
+        "tests/walks/fields.txt and the CRD differ in {differing:?}"
     );
 }

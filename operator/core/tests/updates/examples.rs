@@ -1,25 +1,13 @@
-//! What single pairs promise beyond the common rules: how soon writes resume, and which pods are spared.
+//! How soon writes resume after a change, and which pods are spared.
 
 use serde_json::json;
 
-use super::Pair;
-use super::changes::BROKEN;
-use super::changes::Change::{self, *};
-use super::circumstances::Circumstance::{self, *};
-use super::circumstances::cluster_in;
-use super::remedies;
-use super::run::Run;
+use super::circumstances::Circumstance::*;
+use super::run::{Run, start};
 use crate::simulation::{STEP_MS, Sim};
-
-pub fn start(change: Change, circumstances: &'static [Circumstance], nodes: u8) -> Run {
-    let pair = Pair {
-        change,
-        circumstances,
-        nodes,
-    };
-    let patch = pair.patch().expect("a possible change");
-    Run::start(pair, cluster_in(circumstances, nodes), patch)
-}
+use crate::walks::administrator::follow_status;
+use crate::walks::changes::BROKEN;
+use crate::walks::changes::Change::*;
 
 #[track_caller]
 pub fn assert_stalled(sim: &Sim, reason: &str, phrase: &str) {
@@ -34,23 +22,23 @@ pub fn assert_stalled(sim: &Sim, reason: &str, phrase: &str) {
 }
 
 #[track_caller]
-pub fn assert_repaired_within_a_minute(Run { pair, mut sim, .. }: Run) {
+pub fn assert_repaired_within_a_minute(Run { mut sim, .. }: Run) {
     for _ in 0..60_000 / STEP_MS {
         sim.step();
         assert_eq!(
             sim.condition("Stalled"),
             "False/Progressing",
-            "{pair}:\n{}",
+            "{}",
             sim.text
         );
     }
-    assert!(sim.write().is_some(), "{pair}:\n{}", sim.text);
+    assert!(sim.write().is_some(), "{}", sim.text);
     let mut reachable = sim
         .pods
         .keys()
         .filter(|name| !sim.partitioned.contains(*name));
     let is_any_full = reachable.any(|name| sim.is_full(name));
-    assert!(!is_any_full, "{pair}:\n{}", sim.text);
+    assert!(!is_any_full, "{}", sim.text);
 }
 
 #[test]
@@ -165,7 +153,7 @@ fn an_exceeded_quota_that_another_hides_is_named_once_it_refuses_a_pod() {
     let mut run = start(PodSettings, &[TightPodQuota, ExceededQuota], 2);
     run.settle(|_| {});
     assert_stalled(&run.sim, "ObjectRefused", "limited: limits.memory");
-    remedies::apply(&mut run).unwrap();
+    follow_status(&mut run.sim).unwrap();
     run.settle(|_| {});
     assert!(run.sim.write().is_some(), "{}", run.sim.text);
 }

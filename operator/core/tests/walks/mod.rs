@@ -1,0 +1,134 @@
+//! Seeded walks of changes, faults and recoveries, which strike at any step of an update.
+//!
+//! A [`walk`] is a cluster and a list of events. The [`walker`] plays it on the simulated clock, and makes these
+//! [`checks`] after every step:
+//!
+//! 1. Writes stop for no longer than the manual says, unless one of the [`excuses`] holds.
+//! 2. An outage is `Stalled` in time, or is advancing.
+//! 3. No offered loss is below the true one.
+//!
+//! After the last event the faults stay, and an [`administrator`] who follows the status must end any outage.
+//! Then the faults end and the spec is corrected, and:
+//!
+//! 4. The cluster reaches that spec by itself, and is not `Stalled`.
+//!
+//! `WALK_SEEDS`, such as `0..20000` or `7,19`, chooses other seeds. A failing walk is shrunk, and the transcript
+//! is printed if it is the only one.
+
+#![allow(clippy::enum_glob_use, reason = "these modules are tables of variants")]
+
+pub mod administrator;
+pub mod changes;
+mod checks;
+mod excuses;
+pub mod faults;
+mod regressions;
+mod shrink;
+pub mod walk;
+mod walker;
+
+use std::collections::BTreeSet;
+use std::num::NonZero;
+use std::{env, panic, thread};
+
+use self::walk::Walk;
+
+const DEFAULT_SEEDS: &str = "0..3000";
+/// Shrinking plays a walk dozens of times.
+const SHRUNK_MAX: usize = 5;
+/// The name of the threads whose panics are reported as failures.
+const WALKER_THREAD: &str = "walker";
+
+#[test]
+fn every_walk_passes_the_checks() {
+    silence_walker_panics();
+    let seeds = chosen_seeds();
+    let failures = in_parallel(&seeds, |seed| {
+        let failure = walker::play(&Walk::generate(*seed)).err()?;
+        Some((*seed, failure))
+    });
+    let shrunk = in_parallel(&failures[..failures.len().min(SHRUNK_MAX)], |failed| {
+        let (seed, failure) = failed;
+        Some((
+            *seed,
+            shrink::shrink(Walk::generate(*seed), failure.clone()),
+        ))
+    });
+    for (seed, (walk, failure)) in &shrunk {
+        println!("seed {seed} shrinks to:\n{walk}{failure}\n");
+        if failures.len() == 1 {
+            println!("{}", failure.transcript);
+        }
+    }
+    for (seed, failure) in &failures[shrunk.len()..] {
+        println!("seed {seed}: {failure}");
+    }
+    assert!(
+        failures.is_empty(),
+        "{} of {} walks fail; select one with WALK_SEEDS",
+        failures.len(),
+        seeds.len()
+    );
+}
+
+#[test]
+fn the_default_walks_start_with_every_pair_of_a_fault_and_a_change() {
+    let seeds = parse_seeds(DEFAULT_SEEDS);
+    let start = |seed: &u64| {
+        let walk = Walk::generate(*seed);
+        format!("{} {:?}", walk.nodes, [0, 1].map(|at| walk.steps[at].event))
+    };
+    let starts: BTreeSet<String> = seeds.iter().map(start).collect();
+    for nodes in 1..=3 {
+        for fault in faults::Fault::ALL {
+            for change in changes::Change::ALL {
+                let pair = format!("{nodes} [Fault({fault:?}), Change({change:?})]");
+                assert!(starts.contains(&pair), "DEFAULT_SEEDS lacks {pair}");
+            }
+        }
+    }
+}
+
+fn chosen_seeds() -> Vec<u64> {
+    parse_seeds(&env::var("WALK_SEEDS").unwrap_or_else(|_| DEFAULT_SEEDS.to_owned()))
+}
+
+fn parse_seeds(text: &str) -> Vec<u64> {
+    let number = |text: &str| text.parse::<u64>().expect("WALK_SEEDS has numbers");
+    let range = |part: &str| match part.split_once("..") {
+        Some((from, to)) => number(from)..number(to),
+        None => number(part)..number(part) + 1,
+    };
+    let seeds: Vec<u64> = text.split(',').flat_map(range).collect();
+    assert!(!seeds.is_empty(), "WALK_SEEDS selects nothing");
+    seeds
+}
+
+/// Like `filter_map`, on all cores.
+fn in_parallel<T: Sync, R: Send>(items: &[T], run: impl Fn(&T) -> Option<R> + Sync) -> Vec<R> {
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let run = &run;
+    thread::scope(|scope| {
+        let spawn = |chunk| {
+            let builder = thread::Builder::new().name(WALKER_THREAD.into());
+            let work = move || Vec::from_iter(<[T]>::iter(chunk).filter_map(run));
+            builder.spawn_scoped(scope, work).expect("a thread")
+        };
+        let chunks = items.chunks(items.len().div_ceil(threads).max(1));
+        let workers: Vec<_> = chunks.map(spawn).collect();
+        let results = workers.into_iter().map(|worker| worker.join());
+        results
+            .flat_map(|result| result.expect("only the simulation panics"))
+            .collect()
+    })
+}
+
+/// The simulation's invariants panic with a whole transcript, which shrinking would print again and again.
+fn silence_walker_panics() {
+    let default = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        if thread::current().name() != Some(WALKER_THREAD) {
+            default(info);
+        }
+    }));
+}
