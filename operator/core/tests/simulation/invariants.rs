@@ -65,15 +65,16 @@ impl Sim {
         assert!(!spreads, "{image} spreads to {node}:\n{}", self.text);
     }
 
-    /// Whether writes have stopped, and the plan gives a full or unreachable node the last healthy spec back.
+    /// Whether the plan gives the node the last healthy spec back to end an outage. The node must be full or
+    /// unreachable, unless writes have stopped for a minute, after which an unproved spec goes whatever the cause.
     fn is_rescued(&self, name: &str, plan: &Plan) -> bool {
         let is_rolled_back = plan.actions.iter().any(|planned| {
             matches!(&planned.action, Action::DeletePod { node, replacement: Some(new), .. }
-                if node == name && new.revision == Revision::LastHealthy)
+                if node == name && new.revision == Revision::LastHealthy && !new.dry_run)
         });
-        is_rolled_back
-            && !self.has_written
-            && (self.is_full(name) || self.partitioned.contains(name))
+        let is_long = self.now().since(self.written_at) >= Micros::from_millis(60_000);
+        let is_suspect = self.is_full(name) || self.partitioned.contains(name);
+        is_rolled_back && !self.has_written && (is_long || is_suspect)
     }
 
     fn works(&self, name: &str) -> bool {

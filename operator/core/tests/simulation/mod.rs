@@ -141,6 +141,7 @@ pub struct Sim {
     pub writes: WriteCounts,
     /// Whether the last write succeeded.
     pub has_written: bool,
+    written_at: Micros,
     /// The images with which a container has started.
     started: BTreeSet<String>,
     /// The number of pods that the operator has deleted, including archivers.
@@ -224,6 +225,7 @@ impl Sim {
             acknowledged: Vec::new(),
             writes: WriteCounts::default(),
             has_written: false,
+            written_at: Micros(0),
             started: BTreeSet::new(),
             pod_deletions: 0,
             pvc_deletions: Vec::new(),

@@ -197,6 +197,9 @@ impl Sim {
             }
         }
         self.has_written = acknowledged.is_some();
+        if self.has_written {
+            self.written_at = self.now();
+        }
         match acknowledged {
             Some(_) => self.writes.succeeded += 1,
             None => self.writes.blocked += 1,
