@@ -45,13 +45,17 @@ pub fn excuse(
         let has_failed = desired.rolled_back
             && desired.failed_node.is_none()
             && failed_specs.contains(&desired.built_from);
-        let current = (!has_failed).then(|| sim.desired_pod(name));
+        // The spec that an operator infers for the pods of an earlier release hides the edits before it.
+        let is_hidden = sim.pods.get(*name).is_some_and(|pod| {
+            pod.built_from == desired.built_from && !sim.spec().history.hash_aliases.is_empty()
+        });
+        let current = (!has_failed && !is_hidden).then(|| sim.desired_pod(name));
         let specs = current.iter().chain(proved.map(|(_, pod)| pod));
-        is_usable(sim, name, &Vec::from_iter(specs))
+        is_usable(sim, name, &specs.collect::<Vec<_>>())
     });
     let needed = match sim.spec().durability {
         Durability::Available => 1,
-        _ => 2,
+        Durability::Strict => 2,
     };
     if usable.len() < needed {
         return Some("too few nodes can run with space for writes, whichever spec they get");
@@ -81,14 +85,13 @@ fn is_usable(sim: &Sim, name: &str, specs: &[&Pod]) -> bool {
     let running = pod.filter(|pod| pod.process.is_some() && pod.deleting_since.is_none());
     // A running pod stays on a cordoned host until it is evicted, unless the cluster can spare it.
     let stays = running.is_some_and(|pod| pod.host.iter().any(|host| !sim.accepts(host, pod)));
-    let bytes = if stays && sim.expands_offline {
-        sim.file_system_bytes(name)
-    } else {
-        reachable_volume_bytes(sim, name)
+    let bytes = reachable_volume_bytes(sim, name);
+    let has_space_in_place = |pod: &Pod| {
+        let mounted = sim.expands_offline.then(|| sim.file_system_bytes(name));
+        sim.has_space(name, pod, mounted.unwrap_or(bytes))
     };
-    let has_space = |pod: &Pod| sim.has_space(name, pod, bytes);
-    let works = |spec: &&Pod| has_space(spec) && sim.could_start(name, spec);
-    running.is_some_and(has_space) || (!stays && specs.iter().any(works))
+    let works = |spec: &&Pod| sim.has_space(name, spec, bytes) && sim.could_start(name, spec);
+    running.is_some_and(has_space_in_place) || (!stays && specs.iter().any(works))
 }
 
 /// The size that the node's volume has, or can get under the spec.

@@ -128,7 +128,7 @@ impl Fault {
             QuotaFull | MemoryFull | TenantFull | AllDisksFull => self.fill(sim, &primary),
             DiskFull(target) | Crash(target) | BrokenNode(target) | HostDown(target)
             | Drain(target) | VolumeLost(target) | SmallHost(target) | Partition(target) => {
-                self.strike_node(sim, &target.resolve(sim))
+                self.strike_node(sim, &target.resolve(sim));
             }
             InSyncVolumesLost => {
                 for name in [Standby.resolve(sim), primary] {

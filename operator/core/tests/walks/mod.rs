@@ -111,12 +111,12 @@ fn in_parallel<T: Sync, R: Send>(items: &[T], run: impl Fn(&T) -> Option<R> + Sy
     thread::scope(|scope| {
         let spawn = |chunk| {
             let builder = thread::Builder::new().name(WALKER_THREAD.into());
-            let work = move || Vec::from_iter(<[T]>::iter(chunk).filter_map(run));
+            let work = move || <[T]>::iter(chunk).filter_map(run).collect::<Vec<_>>();
             builder.spawn_scoped(scope, work).expect("a thread")
         };
         let chunks = items.chunks(items.len().div_ceil(threads).max(1));
         let workers: Vec<_> = chunks.map(spawn).collect();
-        let results = workers.into_iter().map(|worker| worker.join());
+        let results = workers.into_iter().map(thread::ScopedJoinHandle::join);
         results
             .flat_map(|result| result.expect("only the simulation panics"))
             .collect()

@@ -160,10 +160,7 @@ impl Walker<'_> {
         }
         for _ in 0..REMEDIES_MAX {
             // The operator cannot see that a primary is full if it does not reach it, and reports that.
-            if !self.sim.has_written
-                && !is_stalled(&self.sim)
-                && self.sim.phase() == Phase::Suspected
-            {
+            if !self.sim.has_written && self.sim.phase() == Phase::Suspected {
                 self.announce("the operator is reconnected");
                 self.sim.reconnect();
             }
