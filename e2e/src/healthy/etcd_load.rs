@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, WatchOptions};
+use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, ResponseHeader, WatchOptions};
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use rand::RngCore;
@@ -150,7 +150,7 @@ async fn visit(target: &Target, number: u64) -> Result<()> {
     let lease = client.lease_grant(LEASE_SECONDS, None).await?.id();
     let leased = PutOptions::new().with_lease(lease);
     let put = client.put(key.clone(), "here", Some(leased)).await?;
-    let revision = put.header().map_or(0, |header| header.revision());
+    let revision = put.header().map_or(0, ResponseHeader::revision);
     let from_put = WatchOptions::new().with_start_revision(revision);
     let mut events = client.watch(key, Some(from_put)).await?;
     let _renewals = client.lease_keep_alive(lease).await?;
