@@ -5,7 +5,7 @@ use standby_core::Micros;
 use super::disk;
 use super::standby::{self, StandbyHealth};
 use crate::limits;
-use crate::model::Observation;
+use crate::model::{NodeReport, Observation};
 
 /// The part of the write path at which writes stop. It says nothing about the cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,13 @@ pub(crate) enum Obstacle {
     NoStandby,
     /// Writes wait for acknowledgements, or would if there were any.
     Replication,
+}
+
+/// A synchronous standby that is out of space. It has the same data as the primary.
+pub(crate) fn full_standby(observation: &Observation) -> Option<&NodeReport> {
+    let standbys = observation.view()?.synchronous.iter();
+    let mut reports = standbys.filter_map(|node| observation.live(node));
+    reports.find(|report| report.shortage().is_some())
 }
 
 /// What keeps the cluster from taking writes, going by the nodes' reports.

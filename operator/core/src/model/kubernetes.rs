@@ -110,6 +110,14 @@ impl PodFacts {
         !self.waiting_reason.is_empty() && !self.waiting_reason.starts_with("PodInitializing")
     }
 
+    /// Whether a ready host has taken too long to set up the pod. Its status names no error for a
+    /// volume that cannot be mounted. Before Kubernetes 1.36, a slow image pull looks the same.
+    pub(crate) fn is_sandbox_overdue(&self, now: Micros) -> bool {
+        let limit = Micros::from_millis(crate::limits::POD_FAILING_MS);
+        self.sandbox_pending_since
+            .is_some_and(|since| now.since(since) >= limit)
+    }
+
     /// Whether the scheduler has tried to place the pod and found no host.
     pub(crate) fn is_unschedulable(&self) -> bool {
         self.host.is_none() && !self.waiting_reason.is_empty()

@@ -99,11 +99,13 @@ impl NodeFacts {
 
     /// Whether the pod is on its way to its first report, and Kubernetes knows of nothing wrong. It may be
     /// attaching its volume, pulling its image or replaying its log.
-    pub(crate) fn is_starting(&self) -> bool {
+    pub(crate) fn is_starting(&self, now: Micros) -> bool {
         self.active_pod().is_some_and(|pod| {
             let has_reported = self.report.iter().any(|report| report.pod_uid == pod.uid);
-            let has_failed =
-                pod.waits_on_error() || pod.is_terminated() || !pod.container.terminated.is_empty();
+            let has_failed = pod.waits_on_error()
+                || pod.is_sandbox_overdue(now)
+                || pod.is_terminated()
+                || !pod.container.terminated.is_empty();
             let is_up = pod.ready && pod.container.running.is_some();
             !has_reported && !is_up && !has_failed && !self.is_host_down()
         })

@@ -32,9 +32,11 @@ pub(super) fn track(
     let phase = situation.phase;
     let cluster = &observation.cluster;
     let is_stopped = if phase == Phase::Suspected {
-        // Writes probably work. A new leader passes through this phase, and must not forget the outage.
+        // Writes probably work, unless the store is still full. A new leader passes through this phase,
+        // and must not forget the outage.
         let suspected_for = tracker.timers.suspicion.elapsed(now);
-        tracker.outage.is_some() && suspected_for < Micros::from_millis(limits::TRIAL_OUTAGE_MS)
+        let is_recent = suspected_for < Micros::from_millis(limits::TRIAL_OUTAGE_MS);
+        tracker.outage.is_some() && (is_recent || writes::full_standby(observation).is_some())
     } else {
         phase.stops_primary() || writes::obstacle(observation).is_some()
     };

@@ -19,12 +19,9 @@ use crate::spec::last_healthy::Revision;
 use crate::tracker::{Tracker, Writer};
 
 /// How long a pod gets to join the cluster. It gets longer while it shows no error, because it may be
-/// attaching a volume or replaying a log. Kubernetes shows none for a missing Secret either.
+/// attaching a volume or replaying a log.
 fn start_timeout_ms(ctx: Context<'_>, facts: &NodeFacts) -> u64 {
-    let mut pod = facts.pod.iter();
-    let may_lack_secret = ctx.tracker.refusals.get(Writer::Objects).is_some()
-        && pod.any(|pod| pod.sandbox_pending_since.is_some());
-    if facts.is_starting() && !may_lack_secret {
+    if facts.is_starting(ctx.now) {
         limits::POD_STUCK_MS
     } else {
         limits::POD_FAILING_MS
@@ -142,7 +139,7 @@ impl Planner<'_> {
         // After a rollback, the next attempt gets more time, or a slow start could never succeed.
         let is_starting_again = observation.cluster.desired_for(name).rolled_back
             && pod.container.running.is_some()
-            && facts.is_starting();
+            && facts.is_starting(self.ctx.now);
         let timeout_ms = if is_starting_again {
             limits::TRIAL_RETRY_MS
         } else {
@@ -183,7 +180,7 @@ pub(super) fn assign_blame(
             if has_old_spec {
                 tracker.blame.confirm(name);
             }
-        } else if has_old_spec && !(facts.is_starting() && is_new) {
+        } else if has_old_spec && !(facts.is_starting(now) && is_new) {
             let limit = tolerated_outage(observation, name, facts);
             tracker.blame.old_spec_fails(name, limit, now);
             plan.requeue_within(limit);

@@ -197,15 +197,15 @@ fn available(inputs: Inputs<'_>) -> State {
     if primary_state_unknown(plan) {
         return Status::Unknown.because(Reason::PrimaryStateUnknown, &plan.why);
     }
+    if let Some((reason, message)) = shortage::of_primary(inputs) {
+        return Status::False.because(reason, message);
+    }
     if plan.phase == Phase::Suspected {
         return Status::Unknown.because(Reason::PrimaryUnreachableFromOperator, &plan.why);
     }
     let Some(primary) = observation.live(&view.primary) else {
         return Status::False.because_of_phase(plan);
     };
-    if let Some((reason, message)) = shortage::of_primary(inputs) {
-        return Status::False.because(reason, message);
-    }
     let writes_wait = |reason| Status::False.because(reason, format!("writes wait: {}", plan.why));
     let name = &view.primary.name;
     match writes::obstacle(observation) {

@@ -25,8 +25,7 @@ pub(super) enum Verdict {
 /// Evaluates the outage, if there is one. `reason` and `summary` are those of `Available`.
 pub(super) fn verdict(inputs: Inputs<'_>, reason: Reason, summary: &str) -> Option<Verdict> {
     let outage = inputs.tracker.outage.as_ref()?;
-    let primary = inputs.observation.live_primary();
-    let shortage = primary.and_then(|primary| shortage::remedy(inputs, primary));
+    let shortage = shortage::witness(inputs).and_then(|report| shortage::remedy(inputs, report));
     // Nothing can make room that the spec does not grant, so there is no need to wait.
     let needs_edit = matches!(shortage, Some(Remedy::EditSpec(_)));
     if let Some(progress) = progress(inputs, outage).filter(|_| !needs_edit) {
@@ -68,7 +67,7 @@ fn progress(inputs: Inputs<'_>, outage: &Outage) -> Option<String> {
         age.is_none_or(|age| age.as_micros() < i128::from(limit.0))
     };
     let mut nodes = inputs.observation.nodes.iter();
-    let starting = nodes.find(|(_, facts)| facts.is_starting() && is_new(facts));
+    let starting = nodes.find(|(_, facts)| facts.is_starting(now) && is_new(facts));
     let (name, _) = starting.filter(|_| outage.idle(now) < limit)?;
     Some(format!("{name} is starting"))
 }

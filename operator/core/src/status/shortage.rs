@@ -1,8 +1,9 @@
 //! Describes a node that is out of space, with a remedy that the spec does not have yet.
 
-use standby_api::reasons::ConditionReason as Reason;
+use standby_api::reasons::{ConditionReason as Reason, Phase};
 
 use super::inputs::Inputs;
+use crate::health::{connectivity, writes};
 use crate::model::{NodeReport, Observation, PvcFacts};
 use crate::plan::RolloutStep;
 use crate::rules::rollout::{self, space};
@@ -24,9 +25,17 @@ impl Remedy {
     }
 }
 
+/// The report that shows whether the primary has space. If only the operator loses the primary during
+/// an outage, that is the report of a full standby.
+pub(super) fn witness(inputs: Inputs<'_>) -> Option<&NodeReport> {
+    let stands_in = inputs.plan.phase == Phase::Suspected && inputs.tracker.outage.is_some();
+    let standby = writes::full_standby(inputs.observation).filter(|_| stands_in);
+    inputs.observation.live_primary().or(standby)
+}
+
 /// The reason and message if the primary rejects writes for lack of space.
 pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<(Reason, String)> {
-    let primary = inputs.observation.live_primary()?;
+    let primary = witness(inputs)?;
     let name = &primary.node.name;
     let (reason, problem) = if primary.disk_full {
         let state = if primary.storage.inodes_low {
@@ -114,13 +123,23 @@ fn volume_replacement(observation: &Observation, full: &str) -> String {
             && pvc.is_some_and(|pvc| is_too_small(observation, name, pvc))
     };
     let problem = "its storage class cannot expand volumes, and only new ones get the larger size";
+    let is_awaited = |name: &&String| {
+        let is_resyncing = |report: &NodeReport| {
+            !report.disk_full && connectivity::is_resyncing(observation, name)
+        };
+        !observation.is_active(name) || observation.live_by_name(name).is_none_or(is_resyncing)
+    };
+    if let Some(name) = observation.cluster.wanted.iter().find(is_awaited) {
+        return format!("{problem}: {name} must first run and catch up");
+    }
     if observation.cluster.wanted.len() < 3 {
         return format!("{problem}: add a node");
     }
     let order = rollout::in_replacement_order(observation, is_due);
     let next = order.first().copied().unwrap_or(full);
-    if !observation.is_active(next) {
-        return format!("{problem}: {next} gets one once all other nodes work");
+    // The volume may hold the only copy of a write.
+    if let Err(why) = rollout::check_others_stable(observation, next) {
+        return format!("{problem}: keep the volume of {next} until all other nodes work ({why})");
     }
     format!("{problem}: run `kubectl delete pvc {next} --wait=false`, and {next} resyncs")
 }

@@ -55,7 +55,8 @@ impl Blame {
             history.built_from.clone_from(current(name));
             let is_kept_out = facts.pod.as_ref().is_none_or(|pod| pod.host.is_none())
                 && facts.pvc.iter().any(|pvc| pvc.volume_host_cordoned);
-            if is_kept_out || facts.is_host_down() {
+            let is_not_set_up = facts.pod.iter().any(|pod| pod.is_sandbox_overdue(now));
+            if is_kept_out || is_not_set_up || facts.is_host_down() {
                 history.host_unavailable_at = Some(now);
             }
             // The scheduler and the kubelet take a while to notice that a host is back.

@@ -125,6 +125,68 @@ fn full_volumes_that_cannot_expand_get_advice_that_works() {
     }
 }
 
+/// A full cluster whose volumes must be replaced to get the size of its spec.
+fn with_unexpandable_volumes(nodes: i32) -> Sim {
+    let mut sim = running(nodes, &json!({}));
+    sim.allows_expansion = false;
+    sim.store.disk = 2_048 * MIB;
+    sim.patch(&json!({"storage": {"size": "4Gi"}}));
+    run_for(&mut sim, 66);
+    sim
+}
+
+#[track_caller]
+fn assert_not_advised(sim: &Sim, advice: &str) {
+    for kind in ["Available", "Stalled"] {
+        let message = &sim.find_condition(kind).message;
+        assert!(!message.contains(advice), "{message}\n{}", sim.text);
+    }
+}
+
+#[test]
+fn the_only_copy_is_not_offered_for_deletion() {
+    let mut sim = with_unexpandable_volumes(1);
+    sim.hosts_lack_cpu = true;
+    for (nodes, next_step) in [(3, "kubectl delete pvc db-1"), (2, "add a node")] {
+        let mut sim = sim.clone();
+        sim.scale(nodes);
+        run_for(&mut sim, 66);
+        assert_not_advised(&sim, "delete pvc");
+        assert_not_advised(&sim, "larger size: add a node");
+        assert_stalled(&sim, "True/DiskFull", &["db-2", "Insufficient cpu"]);
+        sim.hosts_lack_cpu = false;
+        run_for(&mut sim, 75);
+        assert_stalled(&sim, "True/DiskFull", &[next_step]);
+    }
+}
+
+#[test]
+fn one_volume_at_a_time_is_offered_for_deletion() {
+    let mut sim = with_unexpandable_volumes(3);
+    assert_stalled(&sim, "True/DiskFull", &["kubectl delete pvc db-3"]);
+    sim.hosts_lack_cpu = true;
+    sim.delete_pvc("db-3");
+    for _ in 0..30 {
+        sim.step();
+        assert_not_advised(&sim, "delete pvc");
+    }
+}
+
+#[test]
+fn a_full_store_stays_stalled_while_only_the_operator_has_lost_the_primary() {
+    let mut sim = running(2, &json!({"etcd": {"quota": "32Mi"}}));
+    sim.store.data = 32 * MIB;
+    run_for(&mut sim, 5);
+    sim.partitioned.insert("db-1".into());
+    for _ in 0..120_000 / STEP_MS {
+        sim.step();
+        assert_stalled(&sim, "True/QuotaReached", &["spec.etcd.quota"]);
+    }
+    sim.store.data = 8 * MIB;
+    run_for(&mut sim, 5);
+    assert_stalled(&sim, NOT_STALLED, &[]);
+}
+
 #[test]
 fn only_a_full_tenant_gets_its_higher_quota_outside_the_window() {
     let etcd = json!({
@@ -150,9 +212,25 @@ fn only_a_full_tenant_gets_its_higher_quota_outside_the_window() {
 
 #[test]
 fn a_missing_secret_costs_no_working_pod() {
+    assert_waits_for_secret(&json!({"tls": {"serverSecret": {"name": "later"}}}));
+}
+
+#[test]
+fn a_missing_secret_of_the_pod_template_costs_no_working_pod() {
+    assert_waits_for_secret(&with_volume("secret", &json!({"secretName": "later"})));
+}
+
+fn with_volume(kind: &str, source: &Value) -> Value {
+    json!({"podTemplate": {"spec": {
+        "volumes": [{"name": "extra", kind: source}],
+        "containers": [{"name": "node", "volumeMounts": [{"name": "extra", "mountPath": "/extra"}]}],
+    }}})
+}
+
+fn assert_waits_for_secret(patch: &Value) {
     let mut sim = running(2, &json!({}));
     sim.missing_secrets.insert("later".into());
-    sim.patch(&json!({"tls": {"serverSecret": {"name": "later"}}}));
+    sim.patch(patch);
     run_for(&mut sim, 66);
     let lost = (sim.pod_deletions, sim.writes.blocked);
     assert_eq!(lost, (0, 0), "{}", sim.text);
@@ -161,6 +239,22 @@ fn a_missing_secret_costs_no_working_pod() {
     run_for(&mut sim, 30);
     assert_recovers(&mut sim);
     assert_eq!(sim.pod_deletions, 2, "{}", sim.text);
+}
+
+#[test]
+fn a_volume_that_cannot_be_mounted_stops_writes_for_a_minute_at_a_time() {
+    let mut sim = running(2, &json!({}));
+    sim.missing_secrets.insert("later".into());
+    sim.patch(&with_volume("configMap", &json!({"name": "later"})));
+    let mut stopped_ms = 0;
+    for _ in 0..300_000 / STEP_MS {
+        sim.step();
+        let is_stopped = sim.write().is_none();
+        stopped_ms = if is_stopped { stopped_ms + STEP_MS } else { 0 };
+        assert!(stopped_ms <= 75_000, "{}", sim.text);
+    }
+    assert!(sim.write().is_some(), "{}", sim.text);
+    assert_stalled(&sim, "True/RolledBack", &["correct the spec"]);
 }
 
 #[test]
@@ -187,7 +281,7 @@ fn a_full_primary_does_not_prove_a_low_quota() {
 /// Starts a harmless update of two nodes, and lets `fault` strike once it has deleted `pods` pods.
 /// After `seconds` and `repair`, the update must finish by itself.
 fn assert_update_survives(pods: u32, seconds: u64, fault: fn(&mut Sim), repair: fn(&mut Sim)) {
-    let mut sim = running(2, &json!({}));
+    let mut sim = running(2, &with_volume("configMap", &json!({"name": "settings"})));
     sim.set_image("node:2");
     for _ in 0..30 {
         if sim.pod_deletions < pods {
@@ -221,6 +315,14 @@ fn a_spec_is_excused_if_the_old_one_fails_too() {
     for pods in [1, 2] {
         let fault = |sim: &mut Sim| sim.hosts_lack_cpu = true;
         assert_update_survives(pods, 90, fault, |sim| sim.hosts_lack_cpu = false);
+    }
+}
+
+#[test]
+fn a_host_that_mounts_no_volumes_is_not_blamed_on_the_spec() {
+    let fault = |sim: &mut Sim| sim.missing_secrets = ["settings".to_owned()].into();
+    for seconds in [400, 330, 90] {
+        assert_update_survives(1, seconds, fault, |sim| sim.missing_secrets.clear());
     }
 }
 

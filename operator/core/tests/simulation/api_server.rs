@@ -191,7 +191,9 @@ impl Sim {
                 password.map(|secret| &secret.name),
             ),
         ];
-        named.into_iter().find_map(|(field, name)| {
+        let mounted = cluster.pod_template.mounted_secrets();
+        let mounted = mounted.map(|name| ("spec.podTemplate", Some(name)));
+        named.into_iter().chain(mounted).find_map(|(field, name)| {
             let name = name.filter(|name| self.missing_secrets.contains(*name))?;
             Some(format!(
                 "{field}: Secret {name} does not exist, so new pods cannot start"

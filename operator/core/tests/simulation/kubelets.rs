@@ -164,10 +164,14 @@ impl Sim {
     /// Whether the kubelet cannot set up the pod's volumes. It does that only before the first start.
     pub fn lacks_secret(&self, pod: &Pod) -> bool {
         let volumes = pod.spec.volumes.iter().flatten();
+        let maps = volumes
+            .clone()
+            .filter_map(|volume| volume.config_map.as_ref());
         let mut secrets = volumes
             .filter_map(|volume| volume.secret.as_ref())
             .filter(|secret| secret.optional != Some(true))
-            .filter_map(|secret| secret.secret_name.as_ref());
+            .filter_map(|secret| secret.secret_name.as_ref())
+            .chain(maps.map(|map| &map.name));
         pod.last_run.is_none() && secrets.any(|name| self.missing_secrets.contains(name))
     }
 

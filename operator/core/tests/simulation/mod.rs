@@ -101,7 +101,7 @@ pub struct Sim {
     pub refused: BTreeSet<String>,
     /// The hashes of the specs of which it has refused to create a pod.
     pub refused_specs: BTreeSet<String>,
-    /// The Secrets that do not exist. A pod that mounts one gets a host, and stays in `ContainerCreating`.
+    /// The Secrets and `ConfigMap`s that do not exist. A pod that mounts one stays in `ContainerCreating`.
     pub missing_secrets: BTreeSet<String>,
     /// The nodes that the operator cannot reach.
     pub partitioned: BTreeSet<String>,

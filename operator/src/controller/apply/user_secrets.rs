@@ -27,6 +27,8 @@ pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Resu
         let keys = vec![secret.key.as_str()];
         needed.push(("spec.etcd.auth.rootPasswordSecret", &secret.name, keys));
     }
+    let mounted = cluster.pod_template.mounted_secrets();
+    needed.extend(mounted.map(|name| ("spec.podTemplate", name, Vec::new())));
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     for (field, name, keys) in needed {
         let what = format!("read Secret {name}");
