@@ -36,6 +36,12 @@ pub enum EtcdError {
     FutureRevision,
     #[error("etcdserver: mvcc: {SPACE_EXCEEDED}")]
     NoSpace,
+    /// Specific to Standby, because the usual remedy for [`Self::NoSpace`] is to delete keys.
+    #[error(
+        "{STANDBY_PREFIX} {SPACE_EXCEEDED}: the disk is too full to record a deletion; expand the volume, \
+         or free space on the disk that it shares"
+    )]
+    NoSpaceToDelete,
     /// Specific to Standby. It contains etcd's text for a full store, which alerts and runbooks search for.
     #[error(
         "{STANDBY_PREFIX} {SPACE_EXCEEDED}: the user \"{user}\" uses {used_bytes} bytes of its quota of \
@@ -137,7 +143,7 @@ impl EtcdError {
                 Limit::ResponseSize
             }
             Self::ListingExpired => Limit::SlowClient,
-            Self::NoSpace => Limit::Space,
+            Self::NoSpace | Self::NoSpaceToDelete => Limit::Space,
             Self::TenantQuota { .. } | Self::TenantMemory { .. } => Limit::TenantQuota,
             _ => return None,
         })
@@ -158,6 +164,7 @@ impl EtcdError {
             | Self::TxnTooDeep => Code::InvalidArgument,
             Self::Compacted | Self::FutureRevision | Self::LeaseTtlTooLarge => Code::OutOfRange,
             Self::NoSpace
+            | Self::NoSpaceToDelete
             | Self::TenantQuota { .. }
             | Self::TenantMemory { .. }
             | Self::TooManyRequests(_)

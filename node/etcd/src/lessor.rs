@@ -265,7 +265,9 @@ impl Lessor {
         match term.timers.get(&id).copied() {
             None => Renewal::Unknown,
             // `now` may have been read before the revocation was proposed.
-            Some(timer) if timer.retry.is_some() || timer.deadline <= now => Renewal::Expired,
+            Some(timer) if timer.retry.is_some() => Renewal::Expired,
+            // On a full disk no revocation is proposed, so the lease lives on, as it does through a failover.
+            Some(timer) if timer.deadline <= now && view.has_space_to_delete() => Renewal::Expired,
             Some(timer) => {
                 let deadline = now.plus(ttl_duration(timer.grant.ttl_s));
                 term.set(
@@ -304,7 +306,7 @@ impl Lessor {
     }
 
     /// Returns up to `max` expired leases that have no revocation in flight, and marks them as in
-    /// flight.
+    /// flight. No lease expires while the disk is too full to delete its keys.
     pub fn take_expired(&self, view: &ReadView, now: Micros, max: usize) -> Vec<Expired> {
         let mut term = self.term.lock();
         let Some(term) = term.as_mut() else {
@@ -313,7 +315,8 @@ impl Lessor {
         term.sync(view, now);
         let mut expired = Vec::new();
         while expired.len() < max {
-            let Some(&(due, id)) = term.queue.first().filter(|(due, _)| *due <= now) else {
+            let is_due = |(due, _): &&(Micros, i64)| *due <= now && view.has_space_to_delete();
+            let Some(&(due, id)) = term.queue.first().filter(is_due) else {
                 break;
             };
             let timer = term.timers[&id];

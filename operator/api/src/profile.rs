@@ -41,7 +41,9 @@ const ETCD: Profile = Profile {
     read_only_port: None,
     forwarding_port: Some(2384),
     forwards_requests: true,
-    disk_full_advice: Some("raise spec.storage.size, or delete unneeded keys, then compact"),
+    disk_full_advice: Some(
+        "raise spec.storage.size, or, if 8 MiB are still free, delete unneeded keys, then compact",
+    ),
     quota_advice: Some("raise spec.etcd.quota, or delete unneeded keys, then compact"),
     plaintext_scheme: "http",
     tls_scheme: "https",

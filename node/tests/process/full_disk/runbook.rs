@@ -412,6 +412,91 @@ async fn etcd_serves_reads_when_a_large_lease_expires_on_a_disk_without_a_free_b
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn primary_without_a_free_byte_refuses_a_forwarded_deletion() {
+    const KEYS: i64 = 1_000;
+    let disk = Tmpfs::mount(512);
+    let mut nodes = start::<Etcd>(3).await;
+    nodes.kill(0).unwrap();
+    restart_on(&disk, &mut nodes, 0).await;
+    take_over(&mut nodes, 0, 1).await;
+    let mut primary = client::<Etcd>(&nodes, 0).await;
+    for batch in 0..KEYS / 100 {
+        let puts = (0..100).map(|n| TxnOp::put(format!("old/{batch}/{n}"), "", None));
+        let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
+        primary.txn(txn).await.unwrap();
+    }
+    let mut follower = nodes.ha_client(1).await.unwrap();
+    disk.fill(u64::MAX).unwrap();
+    let is_full = nodes.wait(0, "a full disk", |report| report.disk_full);
+    is_full.await.unwrap();
+    // The next poll may be the first to see the last byte gone.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+
+    let all = || Some(DeleteOptions::new().with_prefix());
+    for writer in [&mut follower, &mut primary] {
+        let refusal = writer.delete("old/", all()).await.unwrap_err().to_string();
+        assert!(refusal.contains("database space exceeded"), "{refusal}");
+        assert!(refusal.contains("expand the volume"), "{refusal}");
+    }
+    let count = GetOptions::new().with_prefix().with_count_only();
+    let read = primary.get("old/", Some(count)).await;
+    assert_eq!(read.expect("reads go on").count(), KEYS);
+    // A command that deletes no key reaches the state.
+    let missing = follower.user_delete("nobody").await.unwrap_err();
+    assert!(missing.to_string().contains("not found"), "{missing}");
+
+    disk.free().unwrap();
+    let has_space = nodes.wait(0, "free space", |report| !report.disk_full);
+    has_space.await.unwrap();
+    let deleted = follower.delete("old/", all()).await.unwrap();
+    assert_eq!(deleted.deleted(), KEYS);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lease_that_cannot_expire_on_a_full_disk_is_renewed_and_keeps_its_stream() {
+    const TTL_S: i64 = 2;
+    let disk = Tmpfs::mount(448);
+    let spec = ClusterSpec {
+        nodes: 1,
+        parent: Some(disk.path()),
+        ..ClusterSpec::default()
+    };
+    let nodes = LoopbackCluster::start_with(binary(), spec).await.unwrap();
+    let mut writer = client::<Etcd>(&nodes, 0).await;
+    let healthy = writer.lease_grant(600, None).await.unwrap().id();
+    let lapsed = writer.lease_grant(TTL_S, None).await.unwrap().id();
+    let (mut keeper, _answers) = writer.lease_keep_alive(lapsed).await.unwrap();
+    let renewals = tokio::spawn(async move {
+        while keeper.keep_alive().await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    });
+    disk.fill(u64::MAX).unwrap();
+    let (mut keeper, mut answers) = writer.lease_keep_alive(lapsed).await.unwrap();
+    renewals.abort();
+    tokio::time::sleep(Duration::from_secs(2 * TTL_S.unsigned_abs() + 1)).await;
+
+    // Nobody has been told that the lease is gone.
+    let left = writer.lease_time_to_live(lapsed, None).await.unwrap();
+    assert_eq!((left.ttl(), left.granted_ttl()), (0, TTL_S));
+    keeper.keep_alive().await.unwrap();
+    let answer = answers.message().await.expect("the stream stays open");
+    assert_eq!(answer.unwrap().ttl(), TTL_S);
+
+    disk.free().unwrap();
+    let has_expired = async || {
+        let left = writer.clone().lease_time_to_live(lapsed, None).await;
+        left.unwrap().ttl() == -1
+    };
+    let expiry = Polling::new(Duration::from_mins(1), 200).until("the expiry", has_expired);
+    expiry.await.unwrap();
+    keeper.keep_alive().await.unwrap();
+    assert_eq!(answers.message().await.unwrap().unwrap().ttl(), 0);
+    let left = writer.lease_time_to_live(healthy, None).await.unwrap();
+    assert!(left.ttl() > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "fills many volumes; runs with --full"]
 async fn volumes_that_were_filled_in_other_ways_are_freed() {
     for seed in 3..6 {

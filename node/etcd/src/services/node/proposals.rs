@@ -4,10 +4,8 @@ use standby_interface::{Replication, ReplicationError, Role};
 use tonic::Status;
 
 use super::{Node, outcome_mismatch};
-use crate::command::Command::{DeleteRange, RevokeLease, Txn};
 use crate::command::{self, Caller, Command};
 use crate::error::EtcdError;
-use crate::limits::DELETION_MIN_FREE_BYTES;
 use crate::services::validate;
 use crate::state::Outcome;
 
@@ -31,11 +29,11 @@ impl<R: Replication<Outcome>> Node<R> {
     ) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
         // Each deleted key takes a record. If the disk cannot hold those, all later reads wait for space.
-        let may_delete = matches!(command, DeleteRange(_) | RevokeLease(_) | Txn(_)) && frees_space;
-        if may_delete && self.view().free_disk_bytes() < DELETION_MIN_FREE_BYTES {
-            return Err(EtcdError::NoSpace);
+        let may_delete = command::only_deletes(&command);
+        if may_delete && !self.view().has_space_to_delete() {
+            return Err(EtcdError::NoSpaceToDelete);
         }
-        let nests = matches!(&command, Txn(txn) if validate::nests(txn));
+        let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
         let payload = command::encode_as(command, caller);
         if payload.len() > self.limits().bytes {
             return Err(EtcdError::RequestTooLarge);
@@ -61,6 +59,7 @@ impl<R: Replication<Outcome>> Node<R> {
             Ok((_, outcome)) => Ok(outcome),
             // The entry may still commit, so the error must not imply that nothing happened.
             Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
+            Err(ReplicationError::DiskFull { .. }) if may_delete => Err(EtcdError::NoSpaceToDelete),
             Err(error) => Err(self.client_error(error)),
         }
     }
