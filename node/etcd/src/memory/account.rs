@@ -141,6 +141,7 @@ impl Account {
         let pool = &self.pool;
         if let Some(usage) = pool.check()
             && usage.pressure() >= Pressure::Short
+            && (usage.pressure() >= Pressure::Full || usage.lasting > usage.lasting_guaranteed())
             && !self.has_place.load(Relaxed)
             && pool.ranking.lock().is_large(self.owner())
         {

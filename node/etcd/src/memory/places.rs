@@ -1,6 +1,6 @@
 //! Ends the cycle in which evicted clients reconnect, and so evict others.
 //!
-//! When memory is short, a new connection of a [large owner](super::ranking::Ranking::is_large) needs a
+//! When evictions are near, a new connection of a [large owner](super::ranking::Ranking::is_large) needs a
 //! *place*, and gives it back if it closes by itself. Evictions thus use up the places, and then only one a
 //! second returns. A connection that gets none is held unanswered, and does not compete for later ones. So those
 //! go to new clients, which nothing else tells apart from evicted ones.

@@ -137,7 +137,7 @@ impl Usage {
 
     /// The lasting memory that clients keep, except to save the node. The allocator cannot return a page that
     /// is partly in use, so the total can stay high after clients have left, although new ones would fit.
-    fn lasting_guaranteed(&self) -> u64 {
+    pub fn lasting_guaranteed(&self) -> u64 {
         let with_keys = self.limit - self.reserve / 4 * 3;
         with_keys.saturating_sub(self.keys).max(self.negligible())
     }

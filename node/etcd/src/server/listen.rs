@@ -49,10 +49,11 @@ use crate::listing::ListingBody;
 use crate::memory::{Memory, Pressure};
 use crate::state::ReadView;
 
-/// The connections without a place that are held. Each takes a few KiB. Further ones are closed at once.
+/// The connections without a place that are held, at a few KiB each. As many again are held for a second.
 const HELD_MAX: usize = 1_024;
 /// For how long. Their retries compete with new clients, so it is long. gRPC clients give up after 20 s.
 const HOLD: Duration = Duration::from_mins(10);
+const HOLD_POLL: Duration = Duration::from_secs(1);
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -90,7 +91,7 @@ impl ClientServer {
             slots,
             handshakes: Handshakes::default(),
             memory,
-            held: Arc::new(Semaphore::new(HELD_MAX)),
+            held: Arc::new(Semaphore::new(2 * HELD_MAX)),
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             signals: PortSignals::default(),
             top: Top::default(),
@@ -140,7 +141,9 @@ impl ClientServer {
                 break;
             };
             let Some(shared) = shared else {
-                tokio::spawn(self.clone().hold(stream, slot));
+                // A permit returns within a second or two, so this only paces the closings.
+                let held = Arc::clone(&self.held).acquire_owned().await;
+                tokio::spawn(self.clone().hold(stream, slot, held));
                 continue;
             };
             let connection = Connection {
@@ -199,13 +202,12 @@ impl ClientServer {
     }
 
     /// Keeps a client from trying again until the shortage has ended, or it closes the connection.
-    async fn hold(self, mut stream: Box<dyn Stream>, slot: Slot) {
-        let Ok(_held) = self.held.try_acquire() else {
-            return;
-        };
-        let (end, mut discarded) = (Instant::now() + HOLD, [0; 256]);
+    async fn hold(self, mut stream: Box<dyn Stream>, slot: Slot, _held: impl Send) {
+        let is_brief = self.held.available_permits() < HELD_MAX;
+        let time = if is_brief { HOLD_POLL } else { HOLD };
+        let (end, mut discarded) = (Instant::now() + time, [0; 256]);
         while self.memory.pressure() >= Pressure::Short && Instant::now() < end {
-            let read = timeout(Duration::from_secs(1), stream.read(&mut discarded));
+            let read = timeout(HOLD_POLL, stream.read(&mut discarded));
             let read = slot.eviction().run_until_cancelled_owned(read).await;
             if matches!(read, None | Some(Ok(Ok(0) | Err(_)))) {
                 return;
@@ -431,3 +433,6 @@ fn http_settings(streams_max: Option<u32>) -> Builder<TokioExecutor> {
         .max_buf_size(FRAME_BYTES[0]);
     builder
 }
+
+#[cfg(test)]
+mod tests;

@@ -113,6 +113,7 @@ struct Node {
     clients: Vec<Client>,
     /// The clients without a connection, each with the passes for which the listener still holds it.
     waiting: Vec<(Kind, u32)>,
+    wait_passes: u32,
     evictions: usize,
     rng: StdRng,
     /// Names the run in failures.
@@ -126,6 +127,7 @@ impl Node {
             tenants,
             clients: Vec::new(),
             waiting: Vec::new(),
+            wait_passes: WAIT_PASSES,
             evictions: 0,
             rng: StdRng::seed_from_u64(seed),
             case: format!("seed {seed}"),
@@ -253,7 +255,7 @@ impl Node {
             match self.add(kind) {
                 Ok(_) => {}
                 Err(Delay::Brief) => self.waiting.push((kind, 0)),
-                Err(Delay::NoPlace) => self.waiting.push((kind, WAIT_PASSES)),
+                Err(Delay::NoPlace) => self.waiting.push((kind, self.wait_passes)),
             }
         }
     }
@@ -396,6 +398,36 @@ fn clients_that_reconnect_settle_and_lock_no_other_out() {
         let evictions = node.evictions_within(65);
         assert!(evictions < 100, "{evictions} with {owners} owners");
     }
+}
+
+#[test]
+fn a_crowd_that_redials_at_staggered_times_locks_no_other_address_out() {
+    let mut node = Node::new(0, 0);
+    node.waiting = vec![(reconnecting(1, ONE_WATCH), 0); 2_500];
+    node.await_calm();
+    // gRPC clients give up on a connection after 20 s.
+    node.wait_passes = 20 * PASSES_PER_S;
+    for (waiting, passes) in node.waiting.iter_mut().zip((1..=node.wait_passes).cycle()) {
+        waiting.1 = passes;
+    }
+    let evictions = node.evictions_within(30);
+    assert!(evictions < 40, "{evictions}");
+    assert!(node.serves_newcomer(0));
+    // Nothing tells a newcomer of the crowd's address from the crowd, so it needs the remedy.
+    node.waiting.clear();
+    node.await_newcomer(healthy(1, ONE_WATCH));
+}
+
+#[test]
+fn clients_that_fit_need_no_place_while_the_allocator_keeps_the_pressure_up() {
+    let mut node = Node::new(0, 0);
+    for number in 0..1_200 {
+        node.memory.record_sample(98 * MIB);
+        assert_eq!(node.memory.pressure(), Pressure::Short);
+        let added = node.add(healthy(0, ONE_WATCH));
+        assert!(matches!(added, Ok(true)), "client {number}: {added:?}");
+    }
+    assert_eq!(node.evictions_within(1), 0);
 }
 
 #[test]
