@@ -12,7 +12,7 @@ use standby_etcd::state::{HOT_KEYS_FROM, Salvage as EtcdSalvage};
 use standby_interface::{Interface, Jump, Rebase, StateMachine as _};
 use standby_store::engine::{AfterBreak, FjallEngine, Remains};
 use standby_store::log::{Log, Recovered};
-use standby_store::volume::{FileRange, Volume};
+use standby_store::volume::Volume;
 use standby_zeo_store::{Directory, Salvage as ZeoSalvage};
 
 use crate::advice::{STATE_LOST, STATE_LOST_ADVICE};
@@ -145,8 +145,6 @@ pub(super) struct State {
     pub losses: Vec<String>,
     /// Whether etcd's users may be lost, so that the node could start without authentication.
     pub may_disable_auth: bool,
-    /// The parts of its files that a salvaged state leaves out.
-    skipped: Vec<FileRange>,
     /// The work that a damaged state needs, until [`State::prepare`] has done it.
     salvage: Option<Salvage>,
 }
@@ -344,7 +342,6 @@ impl StoppedVolume<'_> {
             through: salvage.applies_through(),
             jumps_to: salvage.applied.is_none().then(|| self.beyond(applied)),
             losses: salvage.losses.clone(),
-            skipped: salvage.skipped(),
             salvage: Some(Salvage::Zeo(salvage.into())),
             ..State::default()
         };
@@ -381,6 +378,15 @@ impl State {
                 let dir = volume.begin_state_replacement()?;
                 let written = salvage.write_index(&dir, self.jumps_to, JUMP_ENTRIES);
                 written.context("cannot write the new index")?;
+                // Once the new index is installed, a repeated salvage would not look for these.
+                let skipped = salvage.skipped();
+                if !skipped.is_empty() {
+                    let kept = volume.keep_records(&skipped)?;
+                    report.push(format!(
+                        "set the damaged records aside in {}",
+                        kept.display()
+                    ));
+                }
             }
         }
         Ok(true)
@@ -409,12 +415,8 @@ impl State {
             }
             InterfaceName::Zeo => ZeoSalvage::leftovers(&dir, settings.blob_dir())?,
         };
-        let mut parts = self.skipped.clone();
-        parts.extend(
-            leftovers
-                .into_iter()
-                .map(|(file, from)| (file, from..u64::MAX)),
-        );
+        let to_end = |(file, from)| (file, from..u64::MAX);
+        let parts: Vec<_> = leftovers.into_iter().map(to_end).collect();
         let kept = (!parts.is_empty()).then(|| volume.keep_records(&parts));
         Ok(kept.transpose()?)
     }

@@ -628,10 +628,24 @@ async fn record_that_a_new_index_leaves_out_is_set_aside() {
         files.flip_value(Part::Records, &damaged);
     });
     case.check::<Zeo>().await.expect("the loss is reported");
-    let files = Files::read(&case.dir.path().join("repaired"));
-    assert!(files.have(&padded(&damaged)[1..], |path| {
-        path.starts_with("records.damaged")
-    }));
+
+    // A dangling link stops a repair where it sets records aside, as a full disk would.
+    let interrupted = case.volume("interrupted");
+    let obstacle = interrupted.data.join("records.damaged");
+    std::os::unix::fs::symlink("nowhere", &obstacle).unwrap();
+    let accept = ["--accept-data-loss"];
+    let failure = interrupted.repair_with(&accept).unwrap_err();
+    assert!(failure.contains("records.damaged"), "{failure}");
+    std::fs::remove_file(obstacle).unwrap();
+    interrupted.repair_with(&accept).unwrap();
+
+    for name in ["repaired", "interrupted"] {
+        let files = Files::read(&case.dir.path().join(name));
+        let is_kept = files.have(&padded(&damaged)[1..], |path| {
+            path.starts_with("records.damaged")
+        });
+        assert!(is_kept, "{name}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
