@@ -104,6 +104,7 @@ impl NodeFacts {
             let has_reported = self.report.iter().any(|report| report.pod_uid == pod.uid);
             let has_failed = pod.waits_on_error()
                 || pod.is_sandbox_overdue(now)
+                || self.is_losing_volume()
                 || pod.is_terminated()
                 || !pod.container.terminated.is_empty();
             let is_up = pod.ready && pod.container.running.is_some();

@@ -70,7 +70,13 @@ pub(super) fn track(
         if observation.view_needs(name)
             && rollout::due(observation, name).is_some_and(|due| due.makes_room)
         {
-            let left = rollout::next_step(observation).left();
+            // A new pod counts only once it reports, because it may never be scheduled.
+            let is_left = |name: &&String| {
+                !observation.is_active(name)
+                    || observation.live_by_name(name).is_none()
+                    || rollout::is_due(observation, name)
+            };
+            let left = cluster.wanted.iter().filter(is_left).count();
             outage.note_update(&cluster.desired.built_from, left, now);
         }
     }

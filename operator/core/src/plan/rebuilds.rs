@@ -93,6 +93,9 @@ impl Planner<'_> {
             return;
         };
         let name = next.node;
+        if self.discard_unreachable_volume(name) {
+            return;
+        }
         let why = next.why();
         let Err(delay) = next
             .check(observation)
@@ -123,6 +126,38 @@ impl Planner<'_> {
             self.plan.storage.blocked_evacuation = Some(warning.clone());
         }
         self.plan.storage.warnings.push(warning);
+    }
+
+    /// Discards the volume of another node whose pod cannot return to its expiring host, if that node and
+    /// `next` would wait for each other. Returns whether it did.
+    fn discard_unreachable_volume(&mut self, next: &str) -> bool {
+        let observation = self.ctx.observation;
+        let is_unschedulable =
+            |facts: &NodeFacts| facts.active_pod().is_some_and(PodFacts::is_unschedulable);
+        let is_waiting = |facts: &NodeFacts| {
+            is_unschedulable(facts) || (facts.active_pod().is_some() && facts.holds_deleted_pvc())
+        };
+        if !observation.node(next).is_some_and(is_waiting)
+            || self.situation.phase == Phase::Alone
+            || self.ctx.tracker.outage.is_some()
+            || damage::damaged(observation).next().is_some()
+        {
+            return false;
+        }
+        for (name, facts) in &observation.nodes {
+            if let Some(pvc) = facts.pvc.as_ref().filter(|pvc| pvc.is_usable())
+                && name != next
+                && is_unschedulable(facts)
+                && let Some(stuck) = Evacuation::of(observation, name)
+                && !stuck.could_return
+                && self.check_may_discard(name).is_ok()
+                && damage::check_redundant(observation, name).is_ok()
+            {
+                self.plan.act(Action::delete_pvc(name, pvc), stuck.why());
+                return true;
+            }
+        }
+        false
     }
 
     fn change_storage_class(&mut self) {

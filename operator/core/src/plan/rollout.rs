@@ -49,7 +49,7 @@ impl Planner<'_> {
             _ => {}
         }
         if step != RolloutStep::Done
-            && let Some(hold) = Hold::after_rollback(&observation.cluster.desired)
+            && let Some(hold) = Hold::after_any_rollback(&observation.cluster)
         {
             let message = format!("the rolling update has stopped: {}", hold.why());
             self.plan.emit(EventReason::RolloutStopped, message);

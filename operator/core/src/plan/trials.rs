@@ -14,7 +14,7 @@ use crate::health::writes::{self, Obstacle};
 use crate::limits;
 use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replacement};
 use crate::rules::Context;
-use crate::rules::rollout::{self, space, trial};
+use crate::rules::rollout::{self, RolloutStep, space, trial};
 use crate::spec::last_healthy::Revision;
 use crate::tracker::{Tracker, Writer};
 
@@ -121,9 +121,21 @@ impl Planner<'_> {
 
     /// Whether the pod under trial is still to be created, so that `name` must keep its pod for now.
     /// Replacing that pod too would move the trial to `name`, and the first node would come back
-    /// with the last healthy spec.
+    /// with the last healthy spec. A dead pod of an abandoned spec goes first, because the current
+    /// spec may have the same fault.
     pub(super) fn awaits_trial_pod(&mut self, name: &str) -> bool {
         let observation = self.ctx.observation;
+        if observation
+            .node(name)
+            .is_some_and(|facts| !facts.never_promoted)
+            && let RolloutStep::Replace {
+                node, dead: true, ..
+            } = rollout::next_step(observation)
+            && node != name
+            && space::has_unknown_spec(observation, &node)
+        {
+            return true;
+        }
         let trials = &self.ctx.tracker.trials;
         let since = trials.without_pod_since(observation, name);
         since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 
 use standby_api::v1alpha1::HealthyPodSpec;
 
+use crate::health::writes;
 use crate::model::{Observation, PodFacts};
 use crate::plan::Plan;
 use crate::resources::pod::built_from;
-use crate::rules::rollout::{is_outdated, trial};
+use crate::rules::rollout::{is_outdated, space, trial};
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::{NodeImage, ValidatedCluster};
 
@@ -17,7 +18,7 @@ use crate::spec::validate::{NodeImage, ValidatedCluster};
 pub(super) struct PodSpecs {
     pub healthy: Vec<HealthyPodSpec>,
     pub previous: Vec<HealthyPodSpec>,
-    /// The specs of the pods of a cluster or group that has no healthy one yet, by their hash.
+    /// The specs that pods have got before they were proved, by their hash.
     unproved: BTreeMap<String, HealthyPodSpec>,
     /// The cluster may move to the operator's node image.
     pub admitted: bool,
@@ -107,7 +108,14 @@ impl PodSpecs {
             pods.any(|pod| pod.built_from.as_ref() == Some(hash))
         });
         for spec in with_groups(cluster) {
-            if self.entry_of(spec).is_some() {
+            let healthy = self.entry_of(spec);
+            if healthy.is_some() && spec.history.last_healthy.is_none() {
+                continue;
+            }
+            // The user may edit the spec again before it is proved.
+            let (current, entry) = (built_from(spec), passed_entry(spec, healthy));
+            self.unproved.insert(current.clone(), entry);
+            if spec.history.last_healthy.is_some() {
                 continue;
             }
             let nodes = observation.all_nodes();
@@ -115,9 +123,6 @@ impl PodSpecs {
                 .filter(|(name, _)| cluster.for_node(name).group == spec.group)
                 .filter_map(|(_, facts)| facts.active_pod().filter(|pod| pod.ready))
                 .collect();
-            // The user may edit the spec again before a pod of it is ready.
-            let current = built_from(spec);
-            (self.unproved).insert(current.clone(), entry_for(spec, &spec.image));
             let hashes = pods.iter().filter_map(|pod| pod.built_from.as_ref());
             let exact = hashes.filter_map(|hash| self.unproved.get_key_value(hash));
             let exact = exact.max_by_key(|(hash, _)| **hash == current);
@@ -145,6 +150,7 @@ impl PodSpecs {
                 && trial::healthy_with_current_spec(observation)
                     .any(|name| is_own(&name) && Some(name) != failed);
             let mut next = self.next_entry(spec, has_passed, failed, works_elsewhere);
+            next = next.or_else(|| self.proved_late(spec, observation).cloned());
             if plan.excused_trials.iter().any(|name| is_own(&name)) {
                 next = next.or_else(|| self.entry_of(spec).cloned());
                 if let Some(next) = &mut next {
@@ -175,6 +181,24 @@ impl PodSpecs {
             nodes.any(|name| cluster.for_node(name).group == entry.group)
         });
         changed || self.healthy.len() + self.previous.len() < known
+    }
+
+    /// A spec that was edited before it was proved, if all pods have it and take writes.
+    fn proved_late(
+        &self,
+        spec: &ValidatedCluster,
+        observation: &Observation,
+    ) -> Option<&HealthyPodSpec> {
+        let hash_of = |name: &str| observation.pod(name)?.built_from.as_ref();
+        let primary = &observation.view()?.primary.name;
+        let hash = hash_of(primary)?;
+        let entry = self.unproved.get(hash)?;
+        let is_proved = entry.group == spec.group
+            && spec.history.last_healthy.is_some()
+            && space::has_unknown_spec(observation, primary)
+            && (observation.cluster.wanted.iter()).all(|name| hash_of(name) == Some(hash))
+            && writes::obstacle(observation).is_none();
+        is_proved.then_some(entry)
     }
 
     /// The last healthy spec after `spec` has passed, or has failed on a node. Saves or restores the

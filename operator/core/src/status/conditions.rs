@@ -99,7 +99,7 @@ pub(super) fn conditions(
     let stalled = with_problem(stalled, refusal);
     let stalled = with_problem(stalled, expired_certificates(inputs, Impact::Indirect));
     let stalled = with_problem(stalled, pending_finalizer(inputs));
-    let rolled_back = Hold::after_rollback(&observation.cluster.desired);
+    let rolled_back = Hold::after_any_rollback(&observation.cluster);
     let rolled_back = rolled_back.map(|hold| (HealthReason::RolledBack, hold.why()));
     let stalled = with_problem(stalled, rolled_back);
     let low_limit = trial::low_limit(observation).map(|limit| {

@@ -10,6 +10,7 @@ use crate::health::compatibility::mismatches;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
 use crate::rules::damage;
+use crate::rules::rollout::trial::Hold;
 use crate::tracker::Impact;
 
 /// The length limit of the summary, in characters.
@@ -35,7 +36,7 @@ pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
         Phase::Healthy if shortage::of_primary(inputs).is_some() => {
             "Writes are refused: out of space"
         }
-        Phase::Healthy if inputs.observation.cluster.desired.rolled_back => {
+        Phase::Healthy if Hold::after_any_rollback(&inputs.observation.cluster).is_some() => {
             "Waiting for user action: the new pod spec was rolled back"
         }
         Phase::Healthy => match (&progress, unhealthy) {

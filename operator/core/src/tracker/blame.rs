@@ -2,7 +2,7 @@
 //!
 //! A pod gets the last healthy spec back whatever has stopped it, and the current spec is blamed at once,
 //! so that a new leader knows. The spec is *excused*, and tried again by itself, if the old one would have
-//! done no better: the pod's host was unavailable, or its successor fails too. A wrong excuse costs
+//! done no better: the pod's host or volume was unavailable, or its successor fails too. A wrong excuse costs
 //! another outage, so there are only a few for each spec.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use standby_core::Micros;
 
 use crate::limits;
-use crate::model::{Action, Observation, PlannedAction};
+use crate::model::{Action, Observation, PlannedAction, PvcFacts};
 use crate::spec::last_healthy::Revision;
 
 /// What has happened to one node under the current spec.
@@ -55,12 +55,15 @@ impl Blame {
             history.built_from.clone_from(current(name));
             let is_kept_out = facts.pod.as_ref().is_none_or(|pod| pod.host.is_none())
                 && facts.pvc.iter().any(|pvc| pvc.volume_host_cordoned);
-            let is_not_set_up = facts.pod.iter().any(|pod| pod.is_sandbox_overdue(now));
+            // The scheduler and the kubelet take a while to notice that a host is back.
+            let limit = Micros::from_millis(limits::POD_FAILING_MS);
+            let lacks_volume = facts.is_starting(now) && facts.pvc.iter().any(PvcFacts::is_pending);
+            let is_not_set_up = facts.pod.iter().any(|pod| {
+                pod.is_sandbox_overdue(now) || (lacks_volume && now.since(pod.since) >= limit)
+            });
             if is_kept_out || is_not_set_up || facts.is_host_down() {
                 history.host_unavailable_at = Some(now);
             }
-            // The scheduler and the kubelet take a while to notice that a host is back.
-            let limit = Micros::from_millis(limits::POD_FAILING_MS);
             let unavailable_at = &mut history.host_unavailable_at;
             unavailable_at.take_if(|at| now.since(*at) >= limit);
         }

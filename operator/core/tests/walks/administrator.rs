@@ -34,8 +34,9 @@ const EDITS: &[(&str, Remedy)] = &[
 ];
 
 /// With these, the message or the runbook says to bring back a node that it names.
-const NODE_MUST_RETURN: [&str; 8] = [
+const NODE_MUST_RETURN: [&str; 9] = [
     "bring ",
+    "must first run",
     "restore connectivity",
     "ImagePullBackOff",
     "untolerated taint",
@@ -140,8 +141,9 @@ pub fn retry_spec(sim: &mut Sim) -> bool {
     let cluster = &sim.round().observation.cluster;
     let is_meant = |name: &&String| {
         let pod = sim.pods.get(*name);
-        let is_outdated = pod.is_some_and(|pod| pod.built_from != cluster.desired.built_from);
-        rest.starts_with(*name) || (rest.starts_with("POD") && is_outdated)
+        let desired = cluster.desired_for(name);
+        let is_outdated = pod.is_some_and(|pod| pod.built_from != desired.built_from);
+        rest.starts_with(*name) || (rest.starts_with("POD") && desired.rolled_back && is_outdated)
     };
     let name = cluster.wanted.iter().rfind(is_meant).cloned();
     let Some(name) = name.filter(|name| sim.pods.contains_key(name)) else {

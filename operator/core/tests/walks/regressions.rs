@@ -109,3 +109,159 @@ fn a_higher_tenant_quota_is_urgent_after_a_change_of_sites() {
     let events = [(Change(Sites), 65), (Fault(TenantFull), 0)];
     assert_passes(2, &[Tenants, WindowClosed], &events);
 }
+
+#[test]
+fn the_primary_does_not_move_to_a_preferred_node_while_the_others_are_full() {
+    let events = [
+        (Change(FailoverPolicy), 0),
+        (Fault(AllDisksFull), 0),
+        (Change(TwoStandbys), 0),
+    ];
+    assert_passes(3, &[Unexpandable], &events);
+}
+
+#[test]
+fn no_full_volume_is_to_be_deleted_while_another_node_is_down() {
+    let events = [
+        (Change(TooLowQuota), 0),
+        (Fault(AllDisksFull), 0),
+        (Fault(Drain(Replica)), 22),
+    ];
+    assert_passes(3, &[LocalVolumes, Unexpandable], &events);
+}
+
+#[test]
+fn an_evacuation_goes_on_after_a_hibernation() {
+    let events = [(Fault(FollowerHostsExpire), 1), (Change(Hibernation), 0)];
+    assert_passes(3, &[LocalVolumes], &events);
+}
+
+#[test]
+fn the_pod_spec_is_not_blamed_for_a_volume_that_is_never_provisioned() {
+    let events = [
+        (Change(PodSettings), 0),
+        (Change(BrokenStorageClass), 3),
+        (Fault(HostDown(Standby)), 0),
+    ];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
+fn a_spec_that_takes_writes_is_proved_although_it_was_edited_again() {
+    let events = [
+        (Fault(QuotaFull), 1),
+        (Event::FollowStatus, 18),
+        (Change(BrokenImage), 0),
+    ];
+    assert_passes(1, &[], &events);
+}
+
+#[test]
+fn the_status_reports_the_rollback_of_a_group_that_may_take_over() {
+    let events = [
+        (Fault(AllDisksFull), 0),
+        (Change(ReplicaGroups), 1),
+        (Change(PodSettings), 7),
+        (Fault(Partition(Replica)), 0),
+    ];
+    assert_passes(1, &[], &events);
+}
+
+#[test]
+fn an_edit_does_not_spread_a_broken_image_to_a_pending_pod() {
+    let events = [
+        (Change(BrokenImage), 1),
+        (Fault(Drain(Primary)), 5),
+        (Change(HigherQuota), 13),
+        (Fault(NoCpu), 50),
+        (Event::Undo, 0),
+    ];
+    assert_passes(4, &[LocalVolumes], &events);
+}
+
+#[test]
+fn an_edit_does_not_spread_a_broken_image_to_a_full_standby() {
+    let events = [
+        (Change(BrokenStorageClass), 0),
+        (Event::RecoverAll, 1),
+        (Change(BrokenImage), 24),
+        (Fault(DiskFull(Standby)), 18),
+        (Change(MissingSecret), 400),
+        (Event::Undo, 0),
+    ];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
+fn a_pod_that_cannot_be_scheduled_is_no_progress_of_an_update() {
+    let events = [
+        (Fault(QuotaFull), 0),
+        (Fault(NoCpu), 0),
+        (Change(PodSettings), 20),
+    ];
+    assert_passes(2, &[], &events);
+}
+
+#[test]
+fn a_primary_gets_the_old_spec_back_after_two_edits_and_a_crash() {
+    let events = [
+        (Fault(SmallHost(Primary)), 0),
+        (Change(MoreMemory), 5),
+        (Change(PodSettings), 5),
+        (Fault(Crash(Primary)), 0),
+    ];
+    assert_passes(2, &[LocalVolumes], &events);
+}
+
+#[test]
+fn an_evacuation_goes_on_although_two_pods_cannot_return_to_their_hosts() {
+    let events = [
+        (Fault(AllHostsExpire), 12),
+        (Fault(Drain(Replica)), 18),
+        (Event::FollowStatus, 50),
+        (Fault(OperatorRestart), 13),
+        (Fault(OperatorRestart), 11),
+        (Change(Hibernation), 0),
+    ];
+    assert_passes(4, &[LocalVolumes, SlowApi], &events);
+}
+
+#[test]
+fn a_pod_whose_volume_is_lost_does_not_count_as_starting() {
+    let events = [
+        (Change(PodSettings), 0),
+        (Event::FollowStatus, 3),
+        (Fault(InSyncVolumesLost), 0),
+    ];
+    assert_passes(2, &[SlowPulls], &events);
+}
+
+#[test]
+fn the_switchover_that_makes_room_does_not_wait_for_a_refused_replica() {
+    let events = [
+        (Fault(QuotaFull), 1),
+        (Event::FollowStatus, 8),
+        (Fault(TightMemoryQuota), 0),
+    ];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
+fn a_recreated_cluster_gets_past_pvcs_that_never_had_a_volume() {
+    let events = [
+        (Change(BrokenStorageClass), 0),
+        (Change(ReplicaGroups), 1),
+        (Fault(Recreation), 0),
+    ];
+    assert_passes(1, &[], &events);
+}
+
+#[test]
+fn a_primary_that_may_go_alone_makes_room_although_its_standby_is_full() {
+    let events = [
+        (Fault(MemoryFull), 0),
+        (Fault(AllHostsExpire), 0),
+        (Fault(DiskFull(Primary)), 0),
+    ];
+    assert_passes(1, &[Unexpandable], &events);
+}

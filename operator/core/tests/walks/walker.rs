@@ -240,9 +240,11 @@ impl Walker<'_> {
                 && difference_from_spec(&walker.sim).is_none()
         };
         let awaits_request = |walker: &Self| {
-            let desired = &walker.sim.round().observation.cluster.desired;
-            let has_failed = walker.checks.failed_specs.contains(&desired.built_from);
-            desired.rolled_back && has_failed && walker.idle_steps >= PAUSES_MS.len()
+            let cluster = &walker.sim.round().observation.cluster;
+            let mut specs = cluster.wanted.iter().map(|name| cluster.desired_for(name));
+            let failed = &walker.checks.failed_specs;
+            specs.any(|spec| spec.rolled_back && failed.contains(&spec.built_from))
+                && walker.idle_steps >= PAUSES_MS.len()
         };
         let is_over = |walker: &Self| is_reached(walker) || awaits_request(walker);
         if self.run_until(CONVERGENCE_SECONDS, is_over)? && !is_reached(self) {

@@ -36,7 +36,7 @@ impl<'a> Evacuation<'a> {
             .min_by_key(|next| next.could_return)
     }
 
-    pub(super) fn of(observation: &'a Observation, node: &'a str) -> Option<Self> {
+    pub(crate) fn of(observation: &'a Observation, node: &'a str) -> Option<Self> {
         let facts = observation.any_node(node)?;
         let pvc = facts.pvc.as_ref()?;
         let desired = observation.cluster.desired_for(node);

@@ -147,7 +147,15 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
                 .iter()
                 .any(|due| due.name == name && due.cause == Cause::Requested)
         };
-        nodes.retain(|name| !serving.is_replica_down(name) || is_requested(name));
+        // The final switchover deletes no pod, so it waits for no replica, whose pod may be refused.
+        let view = serving.view;
+        let is_final =
+            !view.synchronous.is_empty() && queue.iter().all(|due| due.name == view.primary.name);
+        let is_left_out = |name: &str| {
+            serving.is_replica_down(name)
+                || (is_final && !view.needs(name) && observation.pod(name).is_none())
+        };
+        nodes.retain(|name| !is_left_out(name) || is_requested(name));
         queue.retain(|due| nodes.contains(&due.name));
     }
     // Held pods are skipped. If no others are left, the rollout waits for the trial.
@@ -216,7 +224,17 @@ fn choose_by_role(
         }
     }
     let primary = queue.iter().find(|due| view.primary.name == due.name)?;
-    if nodes.len() == 1 {
+    // No switchover goes to a full disk, and a primary that may go alone needs none to make room.
+    let has_full_disk = |name: &str| {
+        let report = observation.live_by_name(name);
+        report.is_some_and(|report| report.disk_full)
+    };
+    let mut others = nodes.iter().copied().filter(|name| *name != primary.name);
+    let is_on_its_own = observation.cluster.may_go_alone
+        && primary.makes_room
+        && !has_full_disk(primary.name)
+        && others.all(has_full_disk);
+    if nodes.len() == 1 || is_on_its_own {
         return (!primary.role_only).then(|| RolloutStep::replace(primary, left));
     }
     let has_successor = view

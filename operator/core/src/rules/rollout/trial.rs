@@ -48,7 +48,7 @@ use super::availability::{Serving, is_not_running};
 use super::space::{self, LowLimit};
 use crate::health::connectivity::is_resyncing;
 use crate::health::writes;
-use crate::model::{DesiredResources, GroupName, NodeFacts, NodeReport, Observation};
+use crate::model::{ClusterFacts, DesiredResources, GroupName, NodeFacts, NodeReport, Observation};
 
 /// Why a pod does not get the current spec yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,10 +73,16 @@ pub(crate) enum Hold {
 
 impl Hold {
     /// The hold of a spec that was rolled back.
-    pub(crate) fn after_rollback(desired: &DesiredResources) -> Option<Self> {
+    fn after_rollback(desired: &DesiredResources) -> Option<Self> {
         desired
             .rolled_back
             .then(|| Self::RolledBack(desired.failed_node.clone()))
+    }
+
+    /// The same for the cluster itself, or else for a group whose nodes may take over.
+    pub(crate) fn after_any_rollback(cluster: &ClusterFacts) -> Option<Self> {
+        let mut specs = cluster.wanted.iter().map(|name| cluster.desired_for(name));
+        Self::after_rollback(&cluster.desired).or_else(|| specs.find_map(Self::after_rollback))
     }
 
     pub(crate) fn why(&self) -> String {

@@ -112,6 +112,8 @@ fn suitable_targets<'a>(
     let can_replace = |report: &NodeReport, primary: &NodeReport| {
         report.role == NodeRole::Follower
             && !report.disk_full
+            // A full node cannot become the standby of its successor.
+            && !primary.disk_full
             && report.lacks_space_unlike(primary).is_none()
             // A better place is not worth the history that clients would lose.
             && (!report.has_holes || primary.has_holes)
