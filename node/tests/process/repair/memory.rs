@@ -1,6 +1,8 @@
 //! `repair` fits in the memory limit of a node that is full of keys.
 
 use etcd_client::{Client, Txn, TxnOp};
+use standby_core::Position;
+use standby_store::log::Log;
 
 use super::state::damage_text;
 use super::*;
@@ -68,6 +70,12 @@ async fn etcd_node_that_is_full_of_keys_is_repaired_within_its_limit() {
         Ok(client.put("before", "", None).await.ok())
     });
     room.await.unwrap();
+    // With the whole log, nothing would be salvaged. Its release waits for a periodic checkpoint.
+    let release = Polling::new(Duration::from_mins(2), 100).find("a shorter log", async || {
+        let log = Log::inspect(&data.join("log")).ok();
+        Ok(log.filter(|log| log.base != Position::START))
+    });
+    release.await.unwrap();
     for (key, value) in [("balance", VALUE), ("after", b"")] {
         client.put(key, value, None).await.unwrap();
     }
