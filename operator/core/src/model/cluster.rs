@@ -48,6 +48,8 @@ pub struct ClusterFacts {
     pub relay: Option<RelayFacts>,
     /// Where the other clusters have their roles.
     pub balance: BalanceFacts,
+    /// The node whose missing pod the API server keeps refusing.
+    pub refused_pod: Option<String>,
     /// The cluster is being deleted.
     pub deleting: bool,
     /// Volumes outlive the cluster.
@@ -293,6 +295,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
             ..RelayFacts::default()
         }),
         balance: BalanceFacts::default(),
+        refused_pod: None,
         deleting: object.metadata.deletion_timestamp.is_some(),
         retain_volumes: cluster.storage.retain || retain,
         protected: cluster.protected,

@@ -16,7 +16,7 @@ use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replaceme
 use crate::rules::Context;
 use crate::rules::rollout::{self, RolloutStep, space, trial};
 use crate::spec::last_healthy::Revision;
-use crate::tracker::{Tracker, Writer};
+use crate::tracker::Tracker;
 
 /// How long a pod gets to join the cluster. It gets longer while it shows no error, because it may be
 /// attaching a volume or replaying a log.
@@ -50,10 +50,8 @@ impl Planner<'_> {
                 && self.blocks_writes(name, facts, pod)
         } else {
             // The refusal of another action, such as an expansion, says nothing about the spec.
-            let operation = format!("create Pod {name}:");
-            let refusal = self.ctx.tracker.refusals.get(Writer::Actions);
-            let refusal = refusal.filter(|refusal| refusal.message.contains(&operation));
-            refusal.is_some_and(|refusal| self.wait_since(refusal.since, limits::TRIAL_OUTAGE_MS))
+            let since = self.ctx.tracker.refusals.pod_refused_since(name);
+            since.is_some_and(|since| self.wait_since(since, limits::TRIAL_OUTAGE_MS))
         };
         if has_failed {
             self.plan.failed_trials.push(name.to_owned());

@@ -202,6 +202,13 @@ impl Reconciler {
     fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
         self.spec.infer_last_healthy(&mut observation);
+        let limit = Micros::from_millis(crate::limits::TRIAL_OUTAGE_MS);
+        let is_refused = |name: &&String| {
+            let since = self.tracker.refusals.pod_refused_since(name);
+            since.is_some_and(|since| now.since(since) >= limit)
+        };
+        let cluster = &mut observation.cluster;
+        cluster.refused_pod = cluster.wanted.iter().find(is_refused).cloned();
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
         self.spec.record_trials(&observation, &plan);

@@ -138,6 +138,16 @@ impl Refusals {
         self.group_checks.retain(|_, refusal| is_current(refusal));
     }
 
+    /// Since when the creation of the pod `name` has been refused, if it is.
+    pub(crate) fn pod_refused_since(&self, name: &str) -> Option<Micros> {
+        let refusal = self.get(Writer::Actions)?;
+        let operation = format!("create Pod {name}:");
+        refusal
+            .message
+            .contains(&operation)
+            .then_some(refusal.since)
+    }
+
     pub(crate) fn get(&self, writer: Writer) -> Option<&Refusal> {
         self.by_writer.get(&writer)
     }

@@ -36,6 +36,7 @@ pub fn cluster_facts() -> ClusterFacts {
         generation: 1,
         wanted: vec!["db-1".into(), "db-2".into(), "db-3".into()],
         balance: BalanceFacts::default(),
+        refused_pod: None,
         deleting: false,
         retain_volumes: false,
         protected: false,

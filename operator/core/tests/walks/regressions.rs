@@ -247,6 +247,16 @@ fn the_switchover_that_makes_room_does_not_wait_for_a_refused_replica() {
 }
 
 #[test]
+fn an_update_that_makes_room_goes_on_after_its_first_pod_is_refused() {
+    let events = [
+        (Fault(QuotaFull), 1),
+        (Event::FollowStatus, 1),
+        (Fault(TightMemoryQuota), 0),
+    ];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
 fn a_recreated_cluster_gets_past_pvcs_that_never_had_a_volume() {
     let events = [
         (Change(BrokenStorageClass), 0),

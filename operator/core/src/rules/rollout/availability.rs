@@ -55,6 +55,7 @@ impl<'a> Serving<'a> {
         let is_returning = observation.node(name).is_some_and(|facts| {
             !facts.is_host_down()
                 && !is_resyncing(observation, name)
+                && observation.cluster.refused_pod.as_deref() != Some(name)
                 && facts.active_pod().is_none_or(is_starting)
         });
         !self.view.needs(name) && !is_returning && self.check_stable(name).is_err()

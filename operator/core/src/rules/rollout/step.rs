@@ -147,15 +147,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
                 .iter()
                 .any(|due| due.name == name && due.cause == Cause::Requested)
         };
-        // The final switchover deletes no pod, so it waits for no replica, whose pod may be refused.
-        let view = serving.view;
-        let is_final =
-            !view.synchronous.is_empty() && queue.iter().all(|due| due.name == view.primary.name);
-        let is_left_out = |name: &str| {
-            serving.is_replica_down(name)
-                || (is_final && !view.needs(name) && observation.pod(name).is_none())
-        };
-        nodes.retain(|name| !is_left_out(name) || is_requested(name));
+        nodes.retain(|name| !serving.is_replica_down(name) || is_requested(name));
         queue.retain(|due| nodes.contains(&due.name));
     }
     // Held pods are skipped. If no others are left, the rollout waits for the trial.

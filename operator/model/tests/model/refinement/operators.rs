@@ -36,6 +36,7 @@ pub struct Operator {
 fn cluster(available: bool) -> ClusterFacts {
     ClusterFacts {
         balance: BalanceFacts::default(),
+        refused_pod: None,
         name: "db".into(),
         namespace: "model".into(),
         id: cluster_id(),
