@@ -8,9 +8,32 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::charged::MEMORY_CONNECTION_BYTES;
-use super::victims::{Holder, RECLAIM_GRACE};
+
+/// How long a connection may stall, or take to leave, when others need its memory. It covers a lost
+/// packet, and is well within the timeouts of those that wait.
+pub(super) const RECLAIM_GRACE: Duration = Duration::from_secs(1);
+
+/// What a connection holds, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Holder {
+    pub owner: Owner,
+    pub lasting: u64,
+    pub passing: u64,
+    pub passing_calls: u64,
+    /// The part of `lasting` that its past bursts have left in its table of streams.
+    pub spare: u64,
+    /// The number of its last call among those of all clients, or 0.
+    pub last_call: u64,
+    pub has_calls: bool,
+    pub has_watches: bool,
+    /// For how long its calls have waited for the client.
+    pub stalled_for: Duration,
+    /// The time since it was chosen, if it was.
+    pub leaving_for: Option<Duration>,
+}
 
 /// Owners that differ by less than this are alike, so that one of a crowd of small ones is not the largest.
 const MEMORY_ALIKE_BYTES: u64 = 4 * MEMORY_CONNECTION_BYTES;

@@ -11,8 +11,8 @@ use standby_interface::Limit;
 use super::Memory;
 use super::account::Account;
 use super::charged::{MEMORY_TABLE_ENTRY_BYTES, Purpose, TABLE_ENTRIES_MIN};
-use super::ranking::Ranking;
-use super::victims::{self, Holder, Reaction};
+use super::ranking::{Holder, Ranking};
+use super::victims::{self, Reaction};
 
 /// Interval between passes. It bounds their cost, and the rate at which new connections replace old ones.
 const RECLAIM_INTERVAL: Duration = Duration::from_millis(100);

@@ -4,38 +4,13 @@
 //! that is leaving counts as freed. Waiting for the measurement to fall would take far too many, because
 //! the allocator keeps most of their pages for the next clients.
 
-use std::cmp::Reverse;
-use std::time::Duration;
-
 use standby_interface::Limit;
+use std::cmp::Reverse;
 
 use super::charged::MEMORY_CONNECTION_BYTES;
 use super::pressure::{Pressure, SEQUENTIAL_CLIENT_CALLS, Usage};
-use super::ranking::{Owner, Ranking};
+use super::ranking::{Holder, RECLAIM_GRACE, Ranking};
 use crate::limits::RECONNECT_GRACE;
-
-/// How long a connection may stall, or take to leave, when others need its memory. It covers a lost
-/// packet, and is well within the timeouts of those that wait.
-pub(super) const RECLAIM_GRACE: Duration = Duration::from_secs(1);
-
-/// What a connection holds, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Holder {
-    pub owner: Owner,
-    pub lasting: u64,
-    pub passing: u64,
-    pub passing_calls: u64,
-    /// The part of `lasting` that its past bursts have left in its table of streams.
-    pub spare: u64,
-    /// The number of its last call among those of all clients, or 0.
-    pub last_call: u64,
-    pub has_calls: bool,
-    pub has_watches: bool,
-    /// For how long its calls have waited for the client.
-    pub stalled_for: Duration,
-    /// The time since it was chosen, if it was.
-    pub leaving_for: Option<Duration>,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reaction {

@@ -1,5 +1,8 @@
+use std::time::Duration;
+
 use super::*;
 use crate::memory::pressure::tests::{MIB, usage};
+use crate::memory::ranking::Owner;
 
 const RECLAIMED: Option<Reaction> = Some(Reaction::Reconnect(Limit::StreamTables));
 const EVICTED: Option<Reaction> = Some(Reaction::Reconnect(Limit::LargestHolder));

@@ -190,3 +190,11 @@ fn waits_for_volume_host(facts: &NodeFacts) -> bool {
         .is_some_and(|pvc| pvc.bound_to_host.is_some());
     is_bound && facts.active_pod().is_some_and(PodFacts::is_unschedulable)
 }
+
+/// Whether the pod `name` was created from an older spec.
+pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
+    let current = Some(&observation.cluster.desired_for(name).built_from);
+    observation
+        .pod(name)
+        .is_some_and(|pod| pod.built_from.as_ref() != current)
+}

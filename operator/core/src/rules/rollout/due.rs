@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::availability::is_not_running;
+use super::availability::{is_not_running, is_outdated};
 use super::evacuation::Evacuation;
 use super::space;
 use super::trial::{self, Hold};
@@ -91,14 +91,6 @@ impl Due<'_> {
 /// should hold no role that another can take.
 pub(crate) fn is_due(observation: &Observation, name: &str) -> bool {
     due(observation, name).is_some()
-}
-
-/// Whether the pod `name` was created from an older spec.
-pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
-    let current = Some(&observation.cluster.desired_for(name).built_from);
-    observation
-        .pod(name)
-        .is_some_and(|pod| pod.built_from.as_ref() != current)
 }
 
 /// The pending replacement of the pod `name`, if there is one.

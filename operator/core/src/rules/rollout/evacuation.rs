@@ -9,7 +9,7 @@
 
 use standby_core::Micros;
 
-use super::due::is_outdated;
+use super::availability::is_outdated;
 use super::volumes::{check_volume_is_spare, in_replacement_order};
 use crate::model::{Observation, PvcFacts};
 use crate::rules::damage::Delay;

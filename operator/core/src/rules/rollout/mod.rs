@@ -16,9 +16,9 @@ pub(crate) mod trial;
 mod volumes;
 
 pub(crate) use availability::{
-    check_may_disrupt, check_others_stable, is_not_running, min_available,
+    check_may_disrupt, check_others_stable, is_not_running, is_outdated, min_available,
 };
-pub(crate) use due::{Due, due, is_due, is_outdated};
+pub(crate) use due::{Due, due, is_due};
 pub use step::RolloutStep;
 pub(crate) use step::{demotion_reason, leaving_reason, next_step, standby_leaving_reason};
 pub(crate) use volumes::{

@@ -2,7 +2,7 @@
 
 use standby_api::reasons::ConditionReason;
 
-use super::due::is_outdated;
+use super::availability::is_outdated;
 use crate::model::{Limits, NodeReport, Observation};
 use crate::spec::interface::default_quota;
 

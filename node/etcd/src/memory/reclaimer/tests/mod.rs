@@ -3,7 +3,7 @@ mod lock_out;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 
 use super::*;
-use crate::memory::victims::RECLAIM_GRACE;
+use crate::memory::ranking::RECLAIM_GRACE;
 
 /// Returns whether `account` counts as stalled after many passes, with `between` before each.
 fn stalls(account: &Account, mut between: impl FnMut()) -> bool {
