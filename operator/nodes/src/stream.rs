@@ -363,7 +363,7 @@ impl SessionError {
         match self {
             Self::Connect(_) => true,
             // A rejected certificate also arrives here, as invalid data.
-            Self::Session(session::SessionError::Io(error)) => matches!(
+            Self::Handshake(error) | Self::Session(session::SessionError::Io(error)) => matches!(
                 error.kind(),
                 io::ErrorKind::UnexpectedEof
                     | io::ErrorKind::ConnectionReset

@@ -14,11 +14,16 @@ use super::Options;
 use crate::chart::{Panel, line_plot};
 use crate::{profile, save};
 
+/// For this long after a CRD is installed, the API server's admission may not know its kind, and refuses
+/// the objects that a cluster owns.
+const DISCOVERY_REFRESH: Duration = Duration::from_secs(30);
+
 /// Runs the healthy soak, with the images of the e2e tests if `fast` is set.
 pub async fn run(options: &Options, fast: bool, figure: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
     operator::install(&cluster, 2, profile(fast), &progress).await?;
+    tokio::time::sleep(DISCOVERY_REFRESH).await;
     let plugin = Plugin::built_with(&cluster, profile(fast))?;
     let namespace = cluster.api.namespace("soak-healthy").await?;
     let duration = Duration::from_mins(options.minutes);
