@@ -1,4 +1,4 @@
-//! Collects what a cluster's owner would be told: alerts, Warning Events, and warnings in logs.
+//! Collects what is reported to a cluster's administrator: alerts, Warning Events, and warnings in logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //!
 //! A series is the mean over the processes of one kind, so that it does not depend on which node is
 //! the primary. Packs, compactions and the log's retention make it a sawtooth, so the judgment
-//! compares the medians of two spans that each cover several teeth.
+//! compares the medians of two spans that each cover several cycles.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -160,7 +160,7 @@ impl Usage {
             })
     }
 
-    /// The series that still grow at the end of a run that is long enough to tell.
+    /// The series that still grow at the end of a run that is long enough to judge.
     pub(super) fn problems(&self) -> impl Iterator<Item = String> {
         self.trends()
             .filter(|trend| self.is_long_enough() && !trend.is_flat())
@@ -256,7 +256,7 @@ impl Meter {
     }
 }
 
-/// Tells the archiver from the pod of a verification.
+/// Distinguishes the archiver from the pod of a verification.
 fn is_long_running(pod: &Pod) -> bool {
     let policy = pod
         .spec

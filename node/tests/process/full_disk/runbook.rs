@@ -476,7 +476,7 @@ async fn lease_that_cannot_expire_on_a_full_disk_is_renewed_and_keeps_its_stream
     renewals.abort();
     tokio::time::sleep(Duration::from_secs(2 * TTL_S.unsigned_abs() + 1)).await;
 
-    // Nobody has been told that the lease is gone.
+    // No client has been notified that the lease is gone.
     let left = writer.lease_time_to_live(lapsed, None).await.unwrap();
     assert_eq!((left.ttl(), left.granted_ttl()), (0, TTL_S));
     keeper.keep_alive().await.unwrap();
