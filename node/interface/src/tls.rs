@@ -2,6 +2,7 @@
 
 pub mod certificate;
 pub mod expiry;
+mod lenient;
 mod mismatch;
 mod pem;
 mod provider;
@@ -11,6 +12,7 @@ mod trust;
 mod verifier;
 mod version_1;
 
+pub use lenient::{LenientLeaf, readable};
 pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};
 pub use provider::provider;

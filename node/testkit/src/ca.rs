@@ -84,7 +84,8 @@ impl Ca {
         self.sign(&params).expect(VALID)
     }
 
-    pub(crate) fn sign(&self, params: &CertificateParams) -> anyhow::Result<Pair> {
+    /// Issues a certificate with `params` for a new key.
+    pub fn sign(&self, params: &CertificateParams) -> anyhow::Result<Pair> {
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok((certificate.pem(), key.serialize_pem()))

@@ -7,8 +7,8 @@ use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use standby_interface::tls::PemFile;
 use standby_interface::tls::certificate::check_validity;
+use standby_interface::tls::{LenientLeaf, PemFile, readable};
 
 use crate::error::{Error, Result};
 use crate::files::Files;
@@ -48,21 +48,27 @@ fn public_roots() -> RootCertStore {
 
 fn verifying(roots: RootCertStore, pinned: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
     let provider = Arc::new(standby_interface::tls::provider());
-    let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), Arc::clone(&provider));
+    let roots = Arc::new(roots);
+    let chains =
+        WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
     let chains = chains.build().map_err(Error::configuration)?;
     Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(Error::configuration)?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Verifier { chains, pinned }))
+        .with_custom_certificate_verifier(Arc::new(Verifier {
+            chains,
+            roots,
+            pinned,
+        }))
         .with_no_client_auth())
 }
 
 #[derive(Debug)]
 struct Verifier {
     chains: Arc<WebPkiServerVerifier>,
-    /// These need no chain. `openssl req -x509` marks a self-signed certificate as a CA, which
-    /// webpki refuses as a server's own.
+    roots: Arc<RootCertStore>,
+    /// These need no chain.
     pinned: Vec<CertificateDer<'static>>,
 }
 
@@ -75,11 +81,14 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if !self.pinned.iter().any(|pinned| pinned == leaf) {
+        if self.pinned.iter().any(|pinned| pinned == leaf) {
+            check_validity(leaf, now)?;
+        } else if let Some(lenient) = LenientLeaf::parse(leaf) {
+            lenient.verify_server(&self.roots.roots, intermediates, now)?;
+        } else {
             return (self.chains).verify_server_cert(leaf, intermediates, name, ocsp, now);
         }
-        check_validity(leaf, now)?;
-        verify_server_name(&ParsedCertificate::try_from(leaf)?, name)?;
+        verify_server_name(&ParsedCertificate::try_from(&readable(leaf))?, name)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -89,7 +98,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        (self.chains).verify_tls12_signature(message, certificate, signature)
+        (self.chains).verify_tls12_signature(message, &readable(certificate), signature)
     }
 
     fn verify_tls13_signature(
@@ -98,7 +107,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        (self.chains).verify_tls13_signature(message, certificate, signature)
+        (self.chains).verify_tls13_signature(message, &readable(certificate), signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -12,6 +12,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
+use super::lenient::readable;
 use super::provider::provider;
 use super::version_1::Version1;
 
@@ -120,9 +121,11 @@ impl PemFile {
         let signer = provider().key_provider.load_private_key(key.private_key()?);
         let signer = signer.map_err(|error| key.error(format_args!("{error}: {KEY_TYPES}")))?;
         let pair = CertifiedKey::new(chain, signer);
-        let matches = match Version1::parse(&pair.cert[0]) {
-            Some(old) => old.check_key(&*pair.key),
-            None => pair.keys_match(),
+        let matches = if let Some(old) = Version1::parse(&pair.cert[0]) {
+            old.check_key(&*pair.key)
+        } else {
+            let leaf = readable(&pair.cert[0]).into_owned();
+            CertifiedKey::new(vec![leaf], Arc::clone(&pair.key)).keys_match()
         };
         matches.map(|()| pair).map_err(|error| {
             let key = key.path.display();

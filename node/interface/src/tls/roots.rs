@@ -9,8 +9,13 @@ use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAncho
 use rustls::server::VerifierBuilderError;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertStore};
+use webpki::{
+    BorrowedCertRevocationList, CertRevocationList, KeyUsage, RevocationCheckDepth,
+    RevocationOptionsBuilder,
+};
 
 use super::certificate::{expires_unix, is_past};
+use super::lenient::{LenientLeaf, refusal};
 use super::pem::trusting;
 
 /// The refusal of a chain that would be valid if its CA had not expired.
@@ -87,15 +92,37 @@ impl Roots {
         self.store(0).subjects()
     }
 
-    /// Verifies chains to the roots that have not expired at `time`; `None` if there are none.
-    pub(super) fn verifier_at(&self, time: UnixTime) -> Option<&dyn ClientCertVerifier> {
-        let has_expired = |root: &Root| is_past(root.expires_unix, time);
+    /// Checks that a client's chain is valid at `now`, and ends in a root that has not expired at
+    /// `roots_at`.
+    pub(super) fn verify(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+        roots_at: UnixTime,
+    ) -> Result<(), Error> {
+        let has_expired = |root: &Root| is_past(root.expires_unix, roots_at);
         let expired = self.by_expiry.partition_point(has_expired);
-        let verifier = self.verifiers.get(expired)?.get_or_init(|| {
-            self.build(expired)
-                .expect("a root remains, and `new` has parsed the same revocation lists")
-        });
-        Some(verifier.as_ref())
+        let verifier = self.verifiers.get(expired);
+        let verifier = verifier.ok_or(CertificateError::UnknownIssuer)?;
+        let Some(lenient) = LenientLeaf::parse(leaf) else {
+            let verifier = verifier.get_or_init(|| {
+                self.build(expired)
+                    .expect("a root remains, and `new` has parsed the same revocation lists")
+            });
+            return verifier
+                .verify_client_cert(leaf, intermediates, now)
+                .map(drop);
+        };
+        let lists = self.crls.iter();
+        let lists = lists.map(|der| BorrowedCertRevocationList::from_der(der).map(Into::into));
+        let lists: Vec<CertRevocationList> = lists.collect::<Result<_, _>>().map_err(refusal)?;
+        let lists: Vec<_> = lists.iter().collect();
+        let revocation = RevocationOptionsBuilder::new(&lists).ok();
+        let revocation =
+            revocation.map(|options| options.with_depth(RevocationCheckDepth::EndEntity).build());
+        let (anchors, usage) = (self.store(expired).roots, KeyUsage::client_auth());
+        lenient.verify(&anchors, intermediates, now, usage, revocation)
     }
 
     fn store(&self, expired: usize) -> RootCertStore {

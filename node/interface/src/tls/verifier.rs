@@ -15,6 +15,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
 use super::certificate::{check_validity, dns_names, has_expired, may_issue, parse};
+use super::lenient::readable;
 use super::pem::{NO_CERTIFICATE, PemError, PemFile};
 use super::provider::ALGORITHMS;
 use super::roots::{ExpiredCa, Root, Roots};
@@ -37,7 +38,7 @@ pub struct ClientVerifier {
     roots: Roots,
     /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
     nodes: Option<Arc<dyn ClientCertVerifier>>,
-    /// The user's certificates. Go and OpenSSL accept a CA's as a client's own, but webpki does not.
+    /// The user's certificates, each of which a client may present without a chain.
     listed: Vec<CertificateDer<'static>>,
     revoked: HashSet<Revocation>,
     /// Every CA needs a revocation list, which only webpki checks.
@@ -158,11 +159,7 @@ impl ClientVerifier {
         if self.listed.iter().any(|listed| listed == leaf) || self.trusts_version_1(leaf, cas_at) {
             return Ok(check_validity(leaf, now)?);
         }
-        let verifier = self.roots.verifier_at(cas_at);
-        let verifier = verifier.ok_or(CertificateError::UnknownIssuer)?;
-        verifier
-            .verify_client_cert(leaf, intermediates, now)
-            .map(drop)
+        self.roots.verify(leaf, intermediates, now, cas_at)
     }
 
     /// Why [`Self::check_issuer`] has refused `chain`, which is not empty. Its `error` would call an
@@ -230,7 +227,8 @@ impl ClientVerifier {
         let Some(hostnames) = &self.hostnames else {
             return Ok(());
         };
-        let leaf = ParsedCertificate::try_from(&chain[0])?;
+        let leaf = readable(&chain[0]);
+        let leaf = ParsedCertificate::try_from(&leaf)?;
         let is_allowed = hostnames
             .iter()
             .any(|hostname| verify_server_name(&leaf, hostname).is_ok());
@@ -287,7 +285,12 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
             Some(old) => old.verify_tls12(message, signature, &ALGORITHMS),
-            None => crypto::verify_tls12_signature(message, certificate, signature, &ALGORITHMS),
+            None => crypto::verify_tls12_signature(
+                message,
+                &readable(certificate),
+                signature,
+                &ALGORITHMS,
+            ),
         }
     }
 
@@ -299,7 +302,12 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<HandshakeSignatureValid, Error> {
         match Version1::parse(certificate) {
             Some(old) => old.verify_tls13(message, signature, &ALGORITHMS),
-            None => crypto::verify_tls13_signature(message, certificate, signature, &ALGORITHMS),
+            None => crypto::verify_tls13_signature(
+                message,
+                &readable(certificate),
+                signature,
+                &ALGORITHMS,
+            ),
         }
     }
 

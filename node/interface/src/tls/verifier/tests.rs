@@ -1,4 +1,5 @@
 mod expiry;
+mod lenient;
 mod openssl;
 
 use rustls::pki_types::pem::PemObject as _;

@@ -4,7 +4,9 @@ use std::fs;
 use std::sync::Arc;
 
 use etcd_client::Client;
-use rcgen::{BasicConstraints, Certificate, CertificateParams, IsCa, KeyPair, date_time_ymd};
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd,
+};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls_pki_types::PrivateKeyDer;
 use standby_control::archive::{ACCESS_DENIED, ARCHIVE_NOT_FOUND, STORE_UNREACHABLE, VERIFIED};
@@ -184,7 +186,7 @@ async fn a_configured_certificate_is_accepted_with_its_name_validity_and_key() {
     let expired = self_signed("127.0.0.1", 2000, 2001, &key);
     let early = self_signed("127.0.0.1", 3999, 4000, &key);
     let refusals = [
-        (&valid, &other, &other_key, "CaUsedAsEndEntity"),
+        (&valid, &other, &other_key, "BadSignature"),
         (&valid, &valid, &other_key, "BadSignature"),
         (&misnamed, &misnamed, &key, "not valid for name"),
         (&expired, &expired, &key, "Expired"),
@@ -195,4 +197,21 @@ async fn a_configured_certificate_is_accepted_with_its_name_validity_and_key() {
         refused.assert(STORE_UNREACHABLE, text);
     });
     futures::future::join_all(refusals).await;
+}
+
+#[tokio::test]
+async fn a_certificate_that_is_marked_as_a_ca_is_accepted_from_a_trusted_issuer() {
+    let [ca_key, key] = [(); 2].map(|()| KeyPair::generate().expect("a key"));
+    let ca = self_signed("ca", 2000, 4000, &ca_key);
+    // It has the same default subject as `ca`.
+    let issuer = Issuer::new(CertificateParams::default(), ca_key);
+    let signed = |name: &str| {
+        let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.signed_by(&key, &issuer).expect("sign")
+    };
+    let accepted = restore_trusting(&ca, &signed("127.0.0.1"), &key).await;
+    accepted.assert(ARCHIVE_NOT_FOUND, "holds no archive");
+    let misnamed = restore_trusting(&ca, &signed("localhost"), &key).await;
+    misnamed.assert(STORE_UNREACHABLE, "not valid for name");
 }

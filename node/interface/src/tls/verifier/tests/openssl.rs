@@ -35,7 +35,7 @@ fn identity((certificate, key): &Pair) -> Arc<SingleCertAndKey> {
 }
 
 /// `ca` has issued the certificates of both.
-fn handshake(
+pub(super) fn handshake(
     [ca, server, client]: [&Pair; 3],
     version: &'static SupportedProtocolVersion,
 ) -> Result<(), Error> {
