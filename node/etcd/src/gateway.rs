@@ -29,7 +29,7 @@ use crate::error::EtcdError;
 use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
 use crate::listing::ListingBody;
 use crate::server::messages::{Item, Messages};
-use crate::server::{Handler, MessageLimits};
+use crate::server::{Dialed, Handler, MessageLimits};
 
 use documents::Documents;
 use reply::Reply;
@@ -171,6 +171,9 @@ fn grpc_request(parts: &Parts, route: &Route, body: Body) -> Request<Body> {
     *request.headers_mut() = metadata(&parts.headers);
     if let Some(call) = parts.extensions.get::<Call>() {
         request.extensions_mut().insert(call.clone());
+    }
+    if let Some(dialed) = parts.extensions.get::<Dialed>() {
+        request.extensions_mut().insert(dialed.clone());
     }
     request
 }

@@ -1,14 +1,12 @@
 //! Whether and where an etcd node opens its HA port and its member ports.
 
+use standby_etcd::server::MEMBER_PORTS;
 use standby_interface::{InterfaceOptions as _, ListenAddress};
 
 use super::{Config, InterfaceName};
 
 /// The default port. It needs no flag, because a new flag would roll every existing pod.
 const HA_PORT: u16 = 2384;
-/// A relay needs only one of these. But where a node stands in for a relay, some network plugins need
-/// each port of the Service to have the same number on both.
-const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
 
 impl Config {
     /// The listen address of the HA port, if the node has one.

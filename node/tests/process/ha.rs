@@ -203,6 +203,36 @@ async fn send(address: &str, method_and_path: &str, body: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_adopts_the_member_list_keeps_its_route() {
+    let cluster = start::<Client>(3).await;
+    client(&cluster, 1).await;
+    let ports = [
+        (cluster.node(0).client_address(), 1),
+        (cluster.node(1).ha_address(), 3),
+    ];
+    for (address, voters) in ports {
+        // The nodes know themselves as 127.0.0.1, so this name stands for a load balancer.
+        let dialed = address.replace("127.0.0.1", "localhost");
+        let url = format!("http://{dialed}");
+        let mut client = Client::connect([&url], None).await.expect("connect");
+        let listed = client.member_list().await.expect("list");
+        let adopted = listed
+            .members()
+            .iter()
+            .filter(|member| !member.is_learner());
+        let adopted: Vec<_> = adopted
+            .flat_map(|member| member.client_urls().to_vec())
+            .collect();
+        assert_eq!(adopted, vec![url.clone(); voters]);
+
+        let request = http::request("POST /v3/cluster/member/list", "", "{}");
+        let stream = TcpStream::connect(&address).await.expect("connect");
+        let listed = http::send(stream, &request.replace("localhost", &dialed)).await;
+        assert_eq!(listed.expect("a response").matches(&url).count(), voters);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_is_a_full_member_only_on_the_ha_port() {
     let cluster = start::<Client>(3).await;
     let mut client = client(&cluster, 2).await;

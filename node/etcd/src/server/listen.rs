@@ -36,7 +36,7 @@ use super::half_close::HalfClose;
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
-use super::{Endpoint, EndpointTls, Handler, Peer, not_primary};
+use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
 use crate::call::{self, CONGESTION_POLL, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
@@ -318,6 +318,7 @@ impl<S: Handler> Connection<S> {
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
             }
+            Dialed::attach(&mut request);
             let service = fallback.service(server_name.get()).unwrap_or(&service);
             respond(service, &calls, request, Arc::clone(&on_reject))
         });

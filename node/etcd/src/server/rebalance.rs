@@ -8,6 +8,8 @@ use standby_interface::{MemberInfo, Role, RoleInfo};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::dialed::names;
+
 /// Sends the members to `rebalance` once in each view in which this node has served with a standby
 /// for `stable_for`. Clients that stayed would fail with this node.
 pub(super) async fn rebalance_when_stable(
@@ -51,13 +53,6 @@ pub(super) async fn must_move(
         }
     }
     std::future::pending::<()>().await;
-}
-
-/// Whether `authority` is the member's URL, or a DNS name that starts with the member's name.
-fn names(authority: &Authority, member: &MemberInfo) -> bool {
-    let advertised = member.ha_url.split_once("://").map(|(_, rest)| rest);
-    advertised == Some(authority.as_str())
-        || authority.host().split('.').next() == Some(member.name.as_str())
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use crate::pb::etcdserverpb::{
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse,
 };
+use crate::server::Dialed;
 use crate::state::Outcome;
 
 /// etcdserverpb.Cluster
@@ -34,7 +35,12 @@ impl<R: Replication<Outcome>> ClusterService<R> {
 
 /// Clients sync their endpoints from the members that are not learners. On the client port, that is
 /// only the primary, with the URL that follows it. On the HA port, it is every node with an HA port.
-fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
+/// Those members have the client's `own_urls`, if there are any.
+fn member<R: Replication<Outcome>>(
+    node: &Node<R>,
+    info: MemberInfo,
+    own_urls: Option<&str>,
+) -> Member {
     let id = node.member_id_of(&info.name);
     let MemberInfo {
         name,
@@ -49,11 +55,12 @@ fn member<R: Replication<Outcome>>(node: &Node<R>, info: MemberInfo) -> Member {
     } else {
         (client_url, !primary)
     };
-    let urls = |list: String| list.split_terminator(',').map(str::to_owned).collect();
+    let client_url = own_urls.filter(|_| !is_learner).unwrap_or(&client_url);
+    let urls = |list: &str| list.split_terminator(',').map(str::to_owned).collect();
     Member {
         id,
         name,
-        peer_ur_ls: urls(peer_url),
+        peer_ur_ls: urls(&peer_url),
         client_ur_ls: urls(client_url),
         is_learner,
     }
@@ -69,15 +76,17 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
         request: Request<MemberListRequest>,
     ) -> Result<Response<MemberListResponse>, Status> {
         self.node.check_leader(request.metadata())?;
+        let dialed = request.extensions().get::<Dialed>().cloned();
         let (_, request) = self.node.require_user(request).await?;
         if request.linearizable {
             self.node.check_primary()?;
             self.node.barrier().await?;
         }
         let members = self.node.replication().status().members;
+        let own_urls = dialed.and_then(|dialed| dialed.urls(&members));
         let members = members
             .into_iter()
-            .map(|info| member(&self.node, info))
+            .map(|info| member(&self.node, info, own_urls.as_deref()))
             .collect();
         let header = Some(self.node.current_header());
         Ok(Response::new(MemberListResponse { header, members }))

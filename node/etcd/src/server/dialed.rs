@@ -1,0 +1,103 @@
+//! The address that a client has dialed, according to its request.
+//!
+//! A client that adopts the member list replaces its endpoints with the list's. If it came through a
+//! relay, a load balancer or a forwarded port, the nodes' addresses may be worse or unreachable. So the
+//! list repeats the client's own address. Only that client gets it, so a false one misleads no other.
+
+use http::Request;
+use http::header::HOST;
+use http::uri::{Authority, Uri};
+use standby_interface::MemberInfo;
+
+/// The ports of a relay that each lead to another node. A node needs only one of them. But where it
+/// stands in for a relay, some network plugins need each port of the Service to have the same number
+/// on both.
+pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
+
+/// The extension of a request for the member list.
+#[derive(Clone, Debug)]
+pub(crate) struct Dialed(Authority);
+
+impl Dialed {
+    /// Marks `request`, if it asks for the member list by gRPC or through the gateway.
+    pub(super) fn attach<B>(request: &mut Request<B>) {
+        let path = request.uri().path();
+        if !path.ends_with("/MemberList") && !path.ends_with("/member/list") {
+            return;
+        }
+        let in_header = || request.headers().get(HOST)?.as_bytes().try_into().ok();
+        if let Some(authority) = request.uri().authority().cloned().or_else(in_header) {
+            request.extensions_mut().insert(Self(authority));
+        }
+    }
+
+    /// The URLs with which the client keeps its route, separated by commas.
+    ///
+    /// Returns `None` if the members' own URLs are better: the client has dialed a single node, or
+    /// the node is standalone and advertises its URLs. An authority without a port is no address,
+    /// but a name for TLS or what an old client sends.
+    pub(crate) fn urls(&self, members: &[MemberInfo]) -> Option<String> {
+        let (host, port) = (self.0.host(), self.0.port_u16()?);
+        for member in members {
+            let peer: Uri = member.peer_url.parse().ok()?;
+            if peer.host()? == host || names(&self.0, member) {
+                return None;
+            }
+        }
+        let (scheme, _) = members.first()?.client_url.split_once("://")?;
+        let is_relay = host.split('.').next()?.ends_with("-relay");
+        let ports = if is_relay && MEMBER_PORTS.contains(&port) {
+            &MEMBER_PORTS[..]
+        } else {
+            &[port]
+        };
+        let urls = ports.iter().map(|port| format!("{scheme}://{host}:{port}"));
+        Some(urls.collect::<Vec<_>>().join(","))
+    }
+}
+
+/// Whether `authority` is the member's URL, or a DNS name that starts with the member's name.
+pub(super) fn names(authority: &Authority, member: &MemberInfo) -> bool {
+    let advertised = member.ha_url.split_once("://").map(|(_, rest)| rest);
+    advertised == Some(authority.as_str())
+        || authority.host().split('.').next() == Some(member.name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn urls(authority: &'static str, peer_url: &str) -> Option<String> {
+        let member = MemberInfo {
+            name: "db-1".to_owned(),
+            primary: true,
+            synchronous: false,
+            peer_url: peer_url.to_owned(),
+            client_url: "https://db-rw.shop.svc:2379".to_owned(),
+            ha_url: "https://db-1.db-nodes.shop.svc:2384".to_owned(),
+        };
+        Dialed(Authority::from_static(authority)).urls(&[member])
+    }
+
+    #[test]
+    fn only_a_shared_address_with_a_port_is_repeated() {
+        let member_ports = "https://db-relay:2385,https://db-relay:2386,https://db-relay:2387";
+        for (authority, expected) in [
+            ("lb.example.org:443", Some("https://lb.example.org:443")),
+            ("user@db-relay:2379", Some("https://db-relay:2379")),
+            ("[fd00::9]:2386", Some("https://[fd00::9]:2386")),
+            ("db-relay:2386", Some(member_ports)),
+            ("db-1.db-nodes:2384", None),
+            ("[fd00::1]:2379", None),
+            ("db-relay", None),
+        ] {
+            let urls = urls(authority, "https://[fd00::1]:2380");
+            assert_eq!(urls.as_deref(), expected, "{authority}");
+        }
+    }
+
+    #[test]
+    fn a_standalone_node_keeps_its_advertised_urls() {
+        assert_eq!(urls("lb.example.org:443", ""), None);
+    }
+}
