@@ -18,7 +18,6 @@ use standby_etcd::state::{EtcdState, Import, ImportError};
 use standby_store::disk::disk_space;
 
 use crate::connection::{unless, within};
-use crate::kine;
 use crate::limits::SCAN_TIMEOUT;
 use crate::options::SourceOptions;
 use crate::revisions::{backlog_warning, compacted};
@@ -26,6 +25,7 @@ use crate::source::Source;
 use crate::spool::Spool;
 use crate::volume::volume_error;
 use crate::warning::warning_suffix;
+use crate::{kine, v2};
 
 /// How to copy a running etcd.
 pub struct Bootstrap<'a> {
@@ -102,6 +102,9 @@ impl Bootstrap<'_> {
         let source = Source::connect(self.source, Some(source.cluster_id)).await?;
         let mut warnings = self.verify(&source, is_kine, state).await?;
         warnings += &warning_suffix(kine_warning);
+        if !is_kine {
+            warnings += &warning_suffix(v2::warning(self.source, &source).await);
+        }
         if let Some(spool) = spool {
             warnings += &self.catch_up(source, spool, state, spare_bytes).await?;
         }

@@ -61,7 +61,10 @@ impl Connection {
     }
 }
 
-async fn dial(endpoint: &Endpoint, credentials: &Credentials) -> io::Result<Box<dyn Stream>> {
+pub(crate) async fn dial(
+    endpoint: &Endpoint,
+    credentials: &Credentials,
+) -> io::Result<Box<dyn Stream>> {
     let dialing = async {
         let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
         stream.set_nodelay(true)?;

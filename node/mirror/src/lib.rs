@@ -18,6 +18,7 @@ mod source;
 mod spool;
 mod status;
 mod target;
+mod v2;
 mod volume;
 mod warning;
 

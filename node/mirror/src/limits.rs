@@ -53,6 +53,8 @@ pub const LARGE_BACKLOG_REVISIONS: i64 = 10_000;
 pub const REVISION_BYTES_MAX: usize = FRAME_PAYLOAD_MAX_BYTES - 1024;
 /// Maximum size of a response of the source.
 pub const RESPONSE_BYTES_MAX: usize = FRAME_PAYLOAD_MAX_BYTES;
+/// How much of the source's list of v2 keys is read. Its first entry is enough.
+pub const V2_RESPONSE_BYTES: u64 = 4 << 10;
 /// Maximum size of a call with several revisions.
 pub const BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of revisions in a call.

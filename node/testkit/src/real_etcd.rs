@@ -38,6 +38,14 @@ impl RealEtcd {
         Ok(etcd)
     }
 
+    /// Starts one empty member of `program` with further `flags`.
+    pub async fn start_with(program: &Path, has_tls: bool, flags: &[&str]) -> anyhow::Result<Self> {
+        let (mut etcd, _) = Self::configure(program, 1, has_tls)?;
+        etcd.members[0].command.args(flags);
+        etcd.restart().await?;
+        Ok(etcd)
+    }
+
     /// Starts one member, `m0`, that never syncs its disk. Before that, `prepare` gets its data
     /// directory and its peer URL.
     pub async fn start_unsynced(prepare: impl FnOnce(&Path, &str)) -> anyhow::Result<Self> {

@@ -8,7 +8,8 @@ use etcd_client::{
 };
 use standby_control::v1::MirrorGoal::{Finish, Freeze};
 use standby_control::v1::MirrorPhase;
-use standby_testkit::{Polling, RealEtcd, connect, free_port, programs};
+use standby_testkit::{Polling, RealEtcd, connect, free_port, http, programs};
+use tokio::net::TcpStream;
 use tokio::process::Command;
 
 use super::cutover::moves_under_load;
@@ -109,6 +110,25 @@ async fn the_first_copy_includes_the_writes_after_its_snapshot() -> Result<()> {
     anyhow::bail!("no copy had a write after its snapshot")
 }
 
+async fn v2_keys_are_warned_of(program: &std::path::Path) -> Result<()> {
+    let copy =
+        async |etcd: &RealEtcd| restore(tempfile::tempdir()?.path(), &etcd.flags(), &[]).await;
+    for has_tls in [false, true] {
+        for flags in [&[][..], &["--enable-v2"]] {
+            let message = copy(&RealEtcd::start_with(program, has_tls, flags).await?).await?;
+            assert!(!message.contains("v2"), "{message}");
+        }
+    }
+    let etcd = RealEtcd::start_with(program, false, &["--enable-v2"]).await?;
+    let stream = TcpStream::connect(etcd.urls[0].trim_start_matches("http://")).await?;
+    let request = http::request("PUT /v2/keys/flannel?value=x", "", "");
+    let response = http::send(stream, &request).await?;
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
+    let message = copy(&etcd).await?;
+    assert!(message.contains("has keys of the v2 API"), "{message}");
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "installs etcd 3.4 from conda-forge"]
 async fn etcd_3_4_moves_in() -> Result<()> {
@@ -151,6 +171,7 @@ async fn etcd_3_4_moves_in() -> Result<()> {
     let (_cluster, mut mirror) = follow(&guarded, 1, &[]).await?;
     assert_fails(mirror.reach(Finish, "at once").await, "--freeze-only");
     put(&mut guarded.client().await?, "writable", "").await?;
+    v2_keys_are_warned_of(&program).await?;
     Box::pin(moves_under_load(&program)).await
 }
 
@@ -158,6 +179,7 @@ async fn etcd_3_4_moves_in() -> Result<()> {
 #[ignore = "builds etcd 3.5"]
 async fn etcd_3_5_moves_in() -> Result<()> {
     let program = programs::build(&programs::ETCD_3_5, "etcd");
+    v2_keys_are_warned_of(&program).await?;
     Box::pin(moves_under_load(&program)).await
 }
 
