@@ -1,11 +1,13 @@
 //! Measures the resources of the long-running processes, and judges whether they have stopped growing.
 //!
 //! A series is the mean over the processes of one kind, so that it does not depend on which node is
-//! the primary. Packs, compactions and the log's retention make it a sawtooth, so the judgment
-//! compares the medians of two spans that each cover several cycles.
+//! the primary. Packs, compactions and the log's retention make it a sawtooth. A leak raises both its
+//! median and its peaks, so the judgment compares both. The median alone also rises along one long
+//! tooth, such as that of a memtable which takes half an hour to fill, and the peaks alone are noisy.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use k8s_openapi::api::core::v1::Pod;
@@ -28,6 +30,8 @@ const WARM_UP_MINUTES: f64 = 70.0;
 const FLAT_MINUTES: f64 = 45.0;
 /// The growth that counts as flat, beside [`Resource::noise`].
 const GROWTH_PERCENT_MAX: f64 = 5.0;
+/// A peak leaves out the few highest values, so that one outlier does not set it.
+const PEAK_PERCENTILE: usize = 95;
 /// Where a node's volume is mounted.
 const DATA_DIRECTORY: &str = "var/lib/standby";
 const KIB_PER_MIB: f64 = 1024.0;
@@ -84,26 +88,32 @@ pub struct Usage {
     pub series: BTreeMap<String, BTreeMap<Resource, Vec<f64>>>,
 }
 
-/// A series' medians in the first and the last third of the span that must be flat.
+/// How a series has changed at the end of a run.
 #[derive(Debug)]
 pub(super) struct Trend<'a> {
     process: &'a str,
     resource: Resource,
-    first: f64,
-    last: f64,
+    /// In the first and in the last third of the span that must be flat.
+    medians: [f64; 2],
+    /// In an equally long span before that one, and in that one.
+    peaks: [f64; 2],
 }
 
 impl Trend<'_> {
     fn is_flat(&self) -> bool {
-        let allowed = self.first * GROWTH_PERCENT_MAX / 100.0;
-        self.last - self.first <= allowed.max(self.resource.noise())
+        [self.medians, self.peaks].into_iter().any(|[first, last]| {
+            let allowed = first * GROWTH_PERCENT_MAX / 100.0;
+            last - first <= allowed.max(self.resource.noise())
+        })
     }
 }
 
 impl fmt::Display for Trend<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (process, unit) = (self.process, self.resource.unit());
-        write!(f, "{process}: {:.1} to {:.1} {unit}", self.first, self.last)
+        let [medians, peaks] =
+            [self.medians, self.peaks].map(|[first, last]| format!("{first:.1} to {last:.1}"));
+        write!(f, "{process}: {medians} {unit}, with peaks from {peaks}")
     }
 }
 
@@ -149,13 +159,17 @@ impl Usage {
         let index = |minute: f64| self.minutes.partition_point(|at| *at < minute);
         let first = index(start)..index(start + span / 3.0);
         let last = index(start + span * 2.0 / 3.0)..self.minutes.len();
+        let before = index(start - span)..first.start.max(1);
+        let whole = first.start..last.end;
         self.all_series()
             .filter_map(move |(process, resource, values)| {
+                let of =
+                    |span: &Range<usize>, percent| percentile(values.get(span.clone())?, percent);
                 Some(Trend {
                     process,
                     resource,
-                    first: median(values.get(first.clone())?)?,
-                    last: median(values.get(last.clone())?)?,
+                    medians: [of(&first, 50)?, of(&last, 50)?],
+                    peaks: [of(&before, PEAK_PERCENTILE)?, of(&whole, PEAK_PERCENTILE)?],
                 })
             })
     }
@@ -168,10 +182,10 @@ impl Usage {
     }
 }
 
-fn median(values: &[f64]) -> Option<f64> {
+fn percentile(values: &[f64], percent: usize) -> Option<f64> {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    sorted.get(sorted.len() / 2).copied()
+    sorted.get(sorted.len() * percent / 100).copied()
 }
 
 /// The processes and the archives that are measured.

@@ -29,6 +29,16 @@ fn a_leak_below_a_sawtooth_is_found() {
 }
 
 #[test]
+fn one_long_tooth_is_flat_unless_there_is_a_leak_below_it() {
+    let tooth = |minute: f64| 40.0 + 0.4 * (minute % 40.1);
+    assert_eq!(problems(120, tooth), [""; 0]);
+    assert_eq!(
+        problems(120, |minute| tooth(minute) + minute / 8.0).len(),
+        1
+    );
+}
+
+#[test]
 fn a_short_run_is_not_judged() {
     assert_eq!(problems(10, |minute| minute), [""; 0]);
 }
