@@ -65,6 +65,7 @@ groups:
           summary: "{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} depends on one host."
           description: One host holds every copy that has all acknowledged writes.
       # Copying a large database is routine, so it gets 6 hours here and in the alerts on groups and sites.
+      # They look at a whole hour, because a copy that keeps restarting does not have its reason at every moment.
       - alert: StandbyClusterNotReady
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
@@ -72,7 +73,8 @@ groups:
           unless on (cluster_namespace, cluster_name) (
             standby_operator_cluster_condition{condition=~"Restored|Replicating", reason=~"Restoring|Resyncing"}
             unless on (cluster_namespace, cluster_name)
-              standby_operator_cluster_condition{condition=~"Restored|Replicating", reason=~"Restoring|Resyncing"} offset 6h)
+              max_over_time(standby_operator_cluster_condition{
+                condition=~"Restored|Replicating", reason=~"Restoring|Resyncing"}[1h] offset 6h))
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -172,7 +174,7 @@ groups:
           unless on (cluster_namespace, cluster_name) (
             standby_operator_cluster_condition{condition="GroupsInSync", reason="Resyncing"}
             unless on (cluster_namespace, cluster_name)
-              standby_operator_cluster_condition{condition="GroupsInSync", reason="Resyncing"} offset 6h)
+              max_over_time(standby_operator_cluster_condition{condition="GroupsInSync", reason="Resyncing"}[1h] offset 6h))
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -186,7 +188,7 @@ groups:
           unless on (cluster_namespace, cluster_name) (
             standby_operator_cluster_condition{condition="Replicating", reason="Resyncing"}
             unless on (cluster_namespace, cluster_name)
-              standby_operator_cluster_condition{condition="Replicating", reason="Resyncing"} offset 6h)
+              max_over_time(standby_operator_cluster_condition{condition="Replicating", reason="Resyncing"}[1h] offset 6h))
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -629,6 +629,44 @@ tests:
           - {labels: '{cluster_name="site", alertname="StandbyClusterNotReady"}', value: 1}
           - {labels: '{cluster_name="site", alertname="StandbySiteLinkDown"}', value: 1}
 
+  - name: a copy that keeps restarting gets no more than those 6 hours
+    interval: 4m
+    input_series:
+      - {series: 'standby_operator_is_leader{namespace="standby-system"}', values: 1x110}
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="site",
+          condition="Replicating", status="False", reason="Resyncing"}
+        values: >-
+          1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2
+          stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale
+          1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="site",
+          condition="Replicating", status="False", reason="SourceUnreachable"}
+        values: >-
+          stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1
+          stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1
+          stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1 stale _ _ 1
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="site",
+          condition="Ready", status="False", reason="NodesNotHealthy"}
+        values: 1x110
+      - series: >-
+          standby_operator_cluster_condition{cluster_name="group",
+          condition="GroupsInSync", status="False", reason="Resyncing"}
+        values: >-
+          1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2
+          stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale
+          1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale 1x2 stale
+      - {series: 'standby_operator_group_in_sync{cluster_name="group", group="eu"}', values: 0x110}
+    promql_expr_test:
+      - eval_time: 6h40m
+        expr: count by (cluster_name, alertname) (ALERTS{alertstate="firing"})
+        exp_samples:
+          - {labels: '{cluster_name="group", alertname="StandbyGroupOutOfSync"}', value: 1}
+          - {labels: '{cluster_name="site", alertname="StandbyClusterNotReady"}', value: 1}
+          - {labels: '{cluster_name="site", alertname="StandbySiteLinkDown"}', value: 1}
+
   - name: an upgrade of the operator, a rolling update, a drain and a deletion raise nothing
     interval: 1m
     input_series:
