@@ -13,6 +13,8 @@ pub const COMPRESSION_SAMPLE_BYTES: usize = 64 << 10;
 pub const KEY_MIN_BYTES: usize = 32;
 /// A base backup is due once the log after the last one exceeds both that one's size and this.
 pub const LOG_PER_BASE_BYTES: u64 = 1 << 30;
+/// How long an archiver waits for an unreachable source that may have the log which the others lack.
+pub const GAP_DELAY_MS: u64 = 30_000;
 /// Entries that a source may have committed beyond its archive, as for a forced promotion.
 pub const JUMP_ENTRIES: u64 = 1 << 36;
 /// Entries that an earlier restore from the same archive may have committed per millisecond.

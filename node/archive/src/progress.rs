@@ -11,7 +11,7 @@ use crate::clock::is_future;
 use crate::error::{Error, Result};
 use crate::format::names::{BaseId, LogId, TipId};
 use crate::format::record::{Manifest, Tip};
-use crate::limits::{LOG_PER_BASE_BYTES, STAMP_OBJECTS_MAX};
+use crate::limits::{GAP_DELAY_MS, LOG_PER_BASE_BYTES, STAMP_OBJECTS_MAX};
 use crate::stamp::{Likeness, Trail};
 
 /// Why a base backup is taken.
@@ -51,8 +51,8 @@ pub struct Progress {
     tip_sequence: u64,
     /// The cursor that a base backup has just set, so that there is no earlier log to mix with.
     fresh: Option<Cursor>,
-    /// A cursor, and how many sources in a row could not continue the log there.
-    lacking: Option<(Cursor, usize)>,
+    /// A cursor, since when sources could not continue the log there, and their names.
+    lacking: Option<(Cursor, u64, Vec<String>)>,
     /// The last log object that has vanished although a base backup leads to it.
     lost: Option<(Epoch, LogId)>,
     /// What a listing has taken from the latest state, until that can be restored again.
@@ -271,13 +271,16 @@ impl Progress {
         self.add(|catalog| _ = catalog.history_mut(history).tips.insert(id));
     }
 
-    /// A source has released the entries after `at` (B1). Returns whether the archive gets a gap there.
-    /// The `sources` are asked in turn, so each has been tried once that many have answered so.
-    pub fn released(&mut self, at: Cursor, sources: usize) -> bool {
-        let earlier = self.lacking.take().filter(|(cursor, _)| *cursor == at);
-        let answers = earlier.map_or(0, |(_, answers)| answers) + 1;
-        if answers < sources {
-            self.lacking = Some((at, answers));
+    /// `source` has released the entries after `at` (B1). Returns whether the archive gets a gap there,
+    /// because all `sources` have answered so, or the others have had time to restart.
+    pub fn released(&mut self, at: Cursor, source: &str, sources: usize, now_ms: u64) -> bool {
+        let earlier = self.lacking.take().filter(|(cursor, ..)| *cursor == at);
+        let (_, since_ms, mut names) = earlier.unwrap_or((at, now_ms, Vec::new()));
+        if !names.iter().any(|name| name == source) {
+            names.push(source.to_owned());
+        }
+        if names.len() < sources && now_ms.abs_diff(since_ms) < GAP_DELAY_MS {
+            self.lacking = Some((at, since_ms, names));
             return false;
         }
         if self.cursor == Some(at) {

@@ -55,12 +55,12 @@ fn the_log_starts_with_the_first_base_and_counts_once_one_is_complete() {
 #[test]
 fn released_log_is_a_gap_only_if_no_later_base_continues() {
     let mut progress = listed(catalog(&[10, 30], &[(11, 20), (31, 40)]));
-    progress.released(cursor(0, 20), 1);
+    progress.released(cursor(0, 20), "a", 1, NOW_MS);
     assert_eq!(
         (progress.cursor(), progress.has_gap()),
         (Some(cursor(0, 40)), false)
     );
-    progress.released(cursor(0, 40), 1);
+    progress.released(cursor(0, 40), "a", 1, NOW_MS);
     assert_eq!(
         (progress.base_due(0, NOW_MS), progress.has_gap()),
         (Some(Cause::Unanchored), true)
@@ -88,7 +88,9 @@ fn released_log_is_a_gap_only_if_no_later_base_continues() {
 fn released_log_is_a_gap_only_after_every_source_was_asked() {
     let mut progress = listed(catalog(&[10], &[]));
     let ask_two = |progress: &mut Progress, index| {
-        assert!((0..2).all(|_| !progress.released(cursor(0, index), 3)));
+        for source in ["a", "b", "a", "b"] {
+            assert!(!progress.released(cursor(0, index), source, 3, NOW_MS));
+        }
         assert!(!progress.has_gap());
     };
     ask_two(&mut progress, 10);
@@ -97,7 +99,19 @@ fn released_log_is_a_gap_only_after_every_source_was_asked() {
     ask_two(&mut progress, 10);
     progress.log_uploaded(cursor(0, 10), log(11, 20), 1);
     ask_two(&mut progress, 20);
-    assert!(progress.released(cursor(0, 20), 3) && progress.has_gap());
+    assert!(progress.released(cursor(0, 20), "c", 3, NOW_MS) && progress.has_gap());
+}
+
+#[test]
+fn an_unreachable_source_delays_a_gap_only_for_a_while() {
+    let mut progress = listed(catalog(&[10], &[]));
+    for (after_ms, is_gap) in [(0, false), (GAP_DELAY_MS - 1, false), (GAP_DELAY_MS, true)] {
+        assert_eq!(
+            progress.released(cursor(0, 10), "a", 2, NOW_MS + after_ms),
+            is_gap
+        );
+    }
+    assert!(progress.has_gap());
 }
 
 #[test]
@@ -214,7 +228,7 @@ fn b3_a_gap_is_filled_only_by_a_source_that_matches_on_both_sides() {
         let mut progress = listed(catalog(&[10, 30], &[(11, 20), (31, 40)]));
         assert_eq!(progress.compared(cursor(0, 20), here, head), verdict);
         if verdict == Unknown {
-            progress.released(cursor(0, 20), 1);
+            progress.released(cursor(0, 20), "a", 1, NOW_MS);
         }
         assert_eq!(progress.cursor(), Some(cursor(0, next)));
         assert!(

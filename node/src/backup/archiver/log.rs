@@ -126,7 +126,8 @@ impl Archiver {
         let is_gap = self.update(|state| {
             // The next attempt must not start over with the first source.
             state.source = None;
-            state.progress.released(at, state.sources.len())
+            let (sources, now_ms) = (state.sources.len(), self.clock.now().unix_ms);
+            state.progress.released(at, &source.name, sources, now_ms)
         });
         if !is_gap {
             return Err(source_error(source, &Failure::unreachable(why)));
