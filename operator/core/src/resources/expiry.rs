@@ -1,6 +1,6 @@
 //! When certificates expire, and which of them only the user can renew.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
@@ -10,6 +10,7 @@ use x509_parser::time::ASN1Time;
 use super::limits::{CERTIFICATE_WARNING_DAYS_MAX, CERTIFICATE_WARNING_DIVISOR};
 use super::secret;
 use super::secret_keys::{KEY_CA, KEY_CERTIFICATE};
+use crate::spec::last_healthy::Revision;
 use crate::spec::validate::ValidatedCluster;
 
 /// The end of a certificate's validity. Earlier ends sort first.
@@ -27,26 +28,37 @@ impl Expiry {
     /// The first expiry among the certificates in `key` of `secret`.
     #[must_use]
     pub fn first(secret: &Secret, key: &str) -> Option<Self> {
-        Self::by_subject(secret, key).into_values().min()
+        // TLS presents the first one, even if its renewal was appended.
+        let (_, leaf) = Self::all(secret, key).next()?;
+        Self::by_subject(secret, key)
+            .into_values()
+            .chain([leaf])
+            .min()
     }
 
     /// A certificate that is listed together with its renewal does not count.
     fn by_subject(secret: &Secret, key: &str) -> BTreeMap<Vec<u8>, Self> {
+        let mut latest = BTreeMap::new();
+        for (subject, expiry) in Self::all(secret, key) {
+            let known = latest.entry(subject).or_insert(expiry);
+            *known = expiry.max(*known);
+        }
+        latest
+    }
+
+    /// Each certificate with its subject.
+    fn all(secret: &Secret, key: &str) -> impl Iterator<Item = (Vec<u8>, Self)> {
         let bytes = secret.data.as_ref().and_then(|data| data.get(key));
         let bytes = bytes.map_or(&[][..], |bytes| &bytes.0);
         // X.509 writes "never" as a time that is just out of range.
         let time = |at: ASN1Time| Timestamp::from_second(at.timestamp()).unwrap_or(Timestamp::MAX);
-        let mut latest = BTreeMap::new();
-        for pem in Pem::iter_from_buffer(bytes).map_while(Result::ok) {
-            if let Ok(certificate) = pem.parse_x509() {
-                let validity = certificate.validity();
-                let expiry = Self::new(time(validity.not_before), time(validity.not_after));
-                let subject = certificate.subject().as_raw().to_vec();
-                let known = latest.entry(subject).or_insert(expiry);
-                *known = expiry.max(*known);
-            }
-        }
-        latest
+        let sections = Pem::iter_from_buffer(bytes).map_while(Result::ok);
+        sections.filter_map(move |pem| {
+            let certificate = pem.parse_x509().ok()?;
+            let validity = certificate.validity();
+            let expiry = Self::new(time(validity.not_before), time(validity.not_after));
+            Some((certificate.subject().as_raw().to_vec(), expiry))
+        })
     }
 
     fn new(from: Timestamp, expires: Timestamp) -> Self {
@@ -105,7 +117,10 @@ impl Supplied {
                 key: key.to_owned(),
             });
         };
-        if let Some(name) = &cluster.certificates.server_secret {
+        // Until an update has begun, the pods still serve the Secret of the last healthy spec.
+        let servers = [Revision::Desired, Revision::LastHealthy]
+            .map(|revision| cluster.at(revision).certificates.server_secret.as_ref());
+        for name in BTreeSet::from_iter(servers).into_iter().flatten() {
             add(Purpose::Server, name, KEY_CERTIFICATE);
         }
         if let Some(trusted) = &cluster.certificates.client_ca_secret {

@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::Secret;
 use rcgen::{CertificateParams, DnType, KeyPair};
 use serde_json::{Value, json};
 use standby_api::v1alpha1::reasons::EventReason::{self, CertificateExpired, CertificateExpiring};
-use standby_operator_core::resources::expiry::Supplied;
+use standby_operator_core::resources::expiry::{Purpose, Supplied};
 use standby_operator_core::spec::validate::validate;
 use time::OffsetDateTime;
 
@@ -154,4 +154,27 @@ fn an_expired_client_ca_stalls_the_cluster_only_once_no_other_is_valid() {
 #[test]
 fn the_certificates_for_a_followed_etcd_do_not_count_after_the_cutover() {
     assert_eq!(place("old/tls.crt", false), None);
+}
+
+#[test]
+fn a_renewal_that_is_appended_does_not_replace_the_certificate_that_is_presented() {
+    let healthy = Sim::new(3);
+    let appended = [("a", 0, DAY), ("a", 0, 100 * DAY)];
+    for name in ["server/tls.crt", "old/tls.crt"] {
+        let events = read(&mut healthy.clone(), name, &appended, 2 * DAY);
+        assert_eq!(events, [CertificateExpired], "{name}");
+    }
+}
+
+#[test]
+fn a_replaced_server_secret_counts_while_the_pods_still_mount_it() {
+    let resource = resource("c0ffee", &spec_with_every_secret());
+    let old = validate(&resource, &settings(), None).expect("a valid spec");
+    let mut cluster = old.clone();
+    cluster.certificates.server_secret = Some("server-2".to_owned());
+    cluster.history.last_healthy = Some(old.into());
+    let all = Supplied::all(&cluster, false).into_iter();
+    let servers = all.filter(|place| place.purpose == Purpose::Server);
+    let servers: Vec<_> = servers.map(|place| place.secret).collect();
+    assert_eq!(servers, ["server", "server-2"]);
 }

@@ -3,6 +3,11 @@
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
+use rustls::InconsistentKeys;
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::CertifiedKey;
 use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::resources::meta;
 use standby_operator_core::resources::secret::{KEY_CERTIFICATE, KEY_PRIVATE};
@@ -12,7 +17,7 @@ use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
 
-/// Fails if a Secret is missing or lacks a key that the pods mount.
+/// Fails if a Secret is missing, lacks a key that the pods mount, or has another certificate's key.
 pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let mut needed = Vec::new();
     if let Some(name) = &cluster.certificates.server_secret {
@@ -68,8 +73,27 @@ fn problem(secret: Option<Secret>, keys: &[&str]) -> Option<String> {
     };
     let data = secret.data.unwrap_or_default();
     let is_missing = |key: &&&str| data.get(**key).is_none_or(|value| value.0.is_empty());
-    let missing = keys.iter().find(is_missing)?;
-    Some(format!("has no {missing}"))
+    if let Some(missing) = keys.iter().find(is_missing) {
+        return Some(format!("has no {missing}"));
+    }
+    let pair = data.get(KEY_CERTIFICATE).zip(data.get(KEY_PRIVATE));
+    let (certificate, key) = pair.filter(|_| keys.contains(&KEY_PRIVATE))?;
+    is_mismatch(&certificate.0, &key.0).then(|| {
+        format!(
+            "has a {KEY_PRIVATE} that does not belong to the first certificate in {KEY_CERTIFICATE}"
+        )
+    })
+}
+
+/// Running nodes would keep their previous certificate, however old. A node supports more kinds of keys
+/// than the operator, so one that cannot be read here is no mismatch.
+fn is_mismatch(certificate: &[u8], key: &[u8]) -> bool {
+    let certificate = CertificateDer::from_pem_slice(certificate).ok();
+    let pair = certificate.zip(PrivateKeyDer::from_pem_slice(key).ok());
+    pair.is_some_and(|(certificate, key)| {
+        let loaded = CertifiedKey::from_der(vec![certificate], key, &default_provider());
+        loaded.err() == Some(InconsistentKeys::KeyMismatch.into())
+    })
 }
 
 #[cfg(test)]

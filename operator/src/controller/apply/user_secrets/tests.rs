@@ -1,4 +1,10 @@
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use k8s_openapi::ByteString;
 use serde_json::{Value, json};
+use standby_operator_core::resources::pki::Authority;
+use standby_operator_core::resources::secret;
 
 use super::*;
 use crate::test_support::{cluster, context, failure, serve};
@@ -25,4 +31,19 @@ async fn missing_secret_or_key_is_named() {
     assert!(error.contains("has no tls.key"), "{error}");
     let complete = secret(json!({"tls.crt": "eA==", "tls.key": "eA=="}));
     assert_eq!(checked(200, complete).await, Ok(()));
+}
+
+#[tokio::test]
+async fn a_certificate_beside_another_key_is_named() {
+    let [own, other] = [(); 2].map(|()| {
+        let authority = Authority::new("db", "shop", Timestamp::now()).unwrap();
+        secret::authority(&cluster(), &authority).data.unwrap()
+    });
+    let with_key_of = |holder: &BTreeMap<String, ByteString>| {
+        let data = json!({"tls.crt": own[KEY_CERTIFICATE], "tls.key": holder[KEY_PRIVATE]});
+        json!({"metadata": {"name": "ours"}, "data": data})
+    };
+    assert_eq!(checked(200, with_key_of(&own)).await, Ok(()));
+    let error = checked(200, with_key_of(&other)).await.unwrap_err();
+    assert!(error.contains("tls.key that does not belong"), "{error}");
 }
