@@ -126,6 +126,8 @@ pub const CLOCK_STEP: Duration = Duration::from_secs(1);
 /// The time from the first reading of the clock to the earliest scheduled pack, so that a pack rests
 /// on readings that are apart.
 pub const SCHEDULE_DELAY: Duration = Duration::from_secs(5);
+/// How much earlier another node may have begun the same scheduled pack.
+pub const SCHEDULE_SKEW: Duration = Duration::from_mins(1);
 /// How long a step must last before the pack schedule follows it.
 pub const SCHEDULE_SETTLE: Duration = Duration::from_secs(30);
 /// How long a forward step must last before it shortens the history that a pack keeps.

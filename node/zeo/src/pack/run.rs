@@ -1,6 +1,6 @@
 //! Runs packs on the primary.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use standby_zeo_protocol::Tid;
 use standby_zeo_store::StoreError;
@@ -16,6 +16,7 @@ use crate::event_log::Severity;
 use crate::invalidations::Mailbox;
 use crate::limits::{
     CLOCK_POLL, PACK_FAILURE_CHARS_MAX, PACK_LOCKED_STEPS, PACK_POLL, PACK_STEPS, SCHEDULE_DELAY,
+    SCHEDULE_SKEW,
 };
 use crate::shared::Shared;
 use crate::term::Term;
@@ -46,18 +47,30 @@ pub(crate) struct Request {
     pub(crate) dry_run: bool,
 }
 
-/// Packs at each scheduled time at which this node is the primary. Never returns.
+/// Packs at each scheduled time at which this node is the primary. Every node remembers the latest one,
+/// and makes up for it in its next term if a change of the primary has prevented it. Never returns.
 pub(crate) async fn run_schedule(shared: &Arc<Shared>) {
     sleep(SCHEDULE_DELAY).await;
+    let mut latest = None;
+    let mut tried_in = Weak::new();
     loop {
         let is_due = shared.schedule.lock().poll(Reading::now());
-        if is_due && let Some(term) = shared.current_term() {
-            let request = Request {
-                time: shared.pack_time(None),
-                ..Request::default()
-            };
-            if let Err(error) = start(shared, term, request, "schedule".to_owned()) {
-                tracing::warn!(%error, "skipped a scheduled pack");
+        if is_due {
+            let time = shared.pack_time(None);
+            let earliest = Tid::from_unix(time - SCHEDULE_SKEW.as_secs_f64());
+            latest = Some((time, earliest.min(shared.reader.last_tid())));
+        }
+        if let Some(((time, earliest), term)) = latest.zip(shared.current_term()) {
+            let is_new_term = !tried_in.ptr_eq(&Arc::downgrade(&term));
+            tried_in = Arc::downgrade(&term);
+            if is_due || (is_new_term && shared.reader.info().packed < earliest) {
+                let request = Request {
+                    time,
+                    ..Request::default()
+                };
+                if let Err(error) = start(shared, term, request, "schedule".to_owned()) {
+                    tracing::warn!(%error, "skipped a scheduled pack");
+                }
             }
         }
         sleep(CLOCK_POLL).await;

@@ -1,6 +1,7 @@
 //! Pack and garbage collection.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use standby_interface::Role;
 use standby_zeo::ServerOptions;
@@ -302,6 +303,28 @@ async fn a_switchover_during_a_pack_is_no_failure() {
     assert_eq!(node.server.status().pack_failure, None);
     packer.call("pack", (FUTURE, true)).await.unwrap();
     assert_eq!(existing(&mut packer).await, [0, 1]);
+}
+
+#[tokio::test]
+async fn a_new_primary_makes_up_for_a_scheduled_pack() {
+    let due = jiff::Timestamp::now() + Duration::from_secs(2);
+    let node = Node::with(ServerOptions {
+        pack_schedule: Some(
+            due.strftime("%-S %-M %-H * * *")
+                .to_string()
+                .parse()
+                .unwrap(),
+        ),
+        pack_keep_days: 0,
+        ..ServerOptions::default()
+    });
+    let last = populate(&mut node.client().await).await;
+    node.log.set_role(Role::Follower);
+    // Nothing shows that a follower has seen the time pass. It first looks after 5 s.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    node.log.set_role(Role::Primary);
+    until(|| node.reader.info().packed == last).await;
+    assert_eq!(existing(&mut node.client().await).await, [0, 1]);
 }
 
 /// Commits as `copyTransactionsFrom` does.
