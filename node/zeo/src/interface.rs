@@ -217,7 +217,8 @@ fn open_store(
     let disk = disk_space(dir.path()).map_err(storage_error)?;
     let index = FjallOptions {
         cache_bytes: shares.index_cache,
-        memtable_bytes: shares.memtable,
+        // fjall keeps a flushed memtable in memory until it seals the next one, so there are always two.
+        memtable_bytes: shares.memtable / 2,
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     };
     let index = dir.open_engine(&dir.path().join("index"), &index)?;

@@ -25,7 +25,7 @@ pub struct ZeoShares {
     pub store_cache: u64,
     /// The block cache of its index.
     pub index_cache: u64,
-    /// One memtable of that index.
+    /// The memtables of that index.
     pub memtable: u64,
     /// Replies in flight, and merges of `BTrees`.
     pub replies: u64,
