@@ -31,7 +31,7 @@ use crate::state::recovery::{continues, has_lost_view, refusal};
 const SALVAGED_WITH_LOSS: &str = "salvaged, with a new volume ID: approve its forced promotion or, \
     if the node is standalone, restart its clients";
 const DAMAGE_REMAINS: &str = "these files cannot be salvaged from this volume; the node serves what \
-    is intact (see \"Damaged data\" in docs/reference/zeo.md)";
+    is intact (see \"Damaged data\" in docs/reference/zeo-compatibility.md)";
 
 /// The flags of `repair`.
 #[derive(Debug, Args)]

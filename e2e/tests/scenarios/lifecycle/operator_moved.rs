@@ -57,7 +57,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn move_operator(env: &TestEnv, from: &str, to: &str, values: &str) -> Result<()> {
-    let blocks = examples("reference/installation.md", "Moving to another namespace")?;
+    let blocks = examples("installation.md", "Install the chart")?;
     let commands = blocks
         .iter()
         .find(|block| block.contains("--take-ownership"));
