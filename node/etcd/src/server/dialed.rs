@@ -14,6 +14,9 @@ use standby_interface::MemberInfo;
 /// on both.
 pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
 
+/// The port of the Services for clients, and so of their load balancers.
+const SERVICE_PORT: u16 = 2379;
+
 /// The extension of a request for the member list.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialed(Authority);
@@ -25,42 +28,52 @@ impl Dialed {
         if !path.ends_with("/MemberList") && !path.ends_with("/member/list") {
             return;
         }
-        let in_header = || request.headers().get(HOST)?.as_bytes().try_into().ok();
+        let in_header = || {
+            let host = Authority::try_from(request.headers().get(HOST)?.as_bytes()).ok()?;
+            // Without a port, an HTTP/1.1 client has come through a web proxy, whose scheme is unknown.
+            host.port().is_some().then_some(host)
+        };
         if let Some(authority) = request.uri().authority().cloned().or_else(in_header) {
             request.extensions_mut().insert(Self(authority));
         }
     }
 
-    /// The URLs with which the client keeps its route, separated by commas.
+    /// The URLs with which the client keeps its route, separated by commas, in place of `advertised`.
     ///
-    /// Returns `None` if the members' own URLs are better: the client has dialed a single node, or
-    /// the node is standalone and advertises its URLs. An authority without a port is no address,
-    /// but a name for TLS or what an old client sends.
-    pub(crate) fn urls(&self, members: &[MemberInfo]) -> Option<String> {
-        let (host, port) = (self.0.host(), self.0.port_u16()?);
+    /// Returns `None` if `advertised` is better: the client has dialed a single node, or the node is
+    /// standalone.
+    ///
+    /// Some older Go clients send no port. The port of the Services is then the best guess. It
+    /// can be wrong, and the host can be a mere name for TLS, so such a client also gets `advertised`.
+    pub(crate) fn urls(&self, members: &[MemberInfo], advertised: &str) -> Option<String> {
+        let host = self.0.host();
         for member in members {
             let peer: Uri = member.peer_url.parse().ok()?;
             if peer.host()? == host || names(&self.0, member) {
                 return None;
             }
         }
-        let (scheme, _) = members.first()?.client_url.split_once("://")?;
+        let (scheme, _) = advertised.split_once("://")?;
+        let url = |port: u16| format!("{scheme}://{host}:{port}");
         let is_relay = host.split('.').next()?.ends_with("-relay");
-        let ports = if is_relay && MEMBER_PORTS.contains(&port) {
-            &MEMBER_PORTS[..]
-        } else {
-            &[port]
-        };
-        let urls = ports.iter().map(|port| format!("{scheme}://{host}:{port}"));
-        Some(urls.collect::<Vec<_>>().join(","))
+        Some(match self.0.port_u16() {
+            Some(port) if is_relay && MEMBER_PORTS.contains(&port) => {
+                MEMBER_PORTS.map(url).join(",")
+            }
+            Some(port) => url(port),
+            None if is_relay => url(SERVICE_PORT),
+            None => format!("{},{advertised}", url(SERVICE_PORT)),
+        })
     }
 }
 
-/// Whether `authority` is the member's URL, or a DNS name that starts with the member's name.
+/// Whether `authority` is the member's URL, its name, or its name in the headless Service.
 pub(super) fn names(authority: &Authority, member: &MemberInfo) -> bool {
     let advertised = member.ha_url.split_once("://").map(|(_, rest)| rest);
+    let mut labels = authority.host().split('.');
     advertised == Some(authority.as_str())
-        || authority.host().split('.').next() == Some(member.name.as_str())
+        || (labels.next() == Some(member.name.as_str())
+            && labels.next().is_none_or(|label| label.ends_with("-nodes")))
 }
 
 #[cfg(test)]
@@ -76,12 +89,13 @@ mod tests {
             client_url: "https://db-rw.shop.svc:2379".to_owned(),
             ha_url: "https://db-1.db-nodes.shop.svc:2384".to_owned(),
         };
-        Dialed(Authority::from_static(authority)).urls(&[member])
+        Dialed(Authority::from_static(authority)).urls(&[member], "https://db-rw.shop.svc:2379")
     }
 
     #[test]
-    fn only_a_shared_address_with_a_port_is_repeated() {
+    fn only_a_shared_address_is_repeated() {
         let member_ports = "https://db-relay:2385,https://db-relay:2386,https://db-relay:2387";
+        let with_guess = "https://lb.example.org:2379,https://db-rw.shop.svc:2379";
         for (authority, expected) in [
             ("lb.example.org:443", Some("https://lb.example.org:443")),
             ("user@db-relay:2379", Some("https://db-relay:2379")),
@@ -89,7 +103,10 @@ mod tests {
             ("db-relay:2386", Some(member_ports)),
             ("db-1.db-nodes:2384", None),
             ("[fd00::1]:2379", None),
-            ("db-relay", None),
+            ("db-1:2379", None),
+            ("db-1.example.org:1", Some("https://db-1.example.org:1")),
+            ("db-relay", Some("https://db-relay:2379")),
+            ("lb.example.org", Some(with_guess)),
         ] {
             let urls = urls(authority, "https://[fd00::1]:2380");
             assert_eq!(urls.as_deref(), expected, "{authority}");

@@ -35,11 +35,11 @@ impl<R: Replication<Outcome>> ClusterService<R> {
 
 /// Clients sync their endpoints from the members that are not learners. On the client port, that is
 /// only the primary, with the URL that follows it. On the HA port, it is every node with an HA port.
-/// Those members have the client's `own_urls`, if there are any.
+/// Those members have the address that the client has `dialed`, where that is better.
 fn member<R: Replication<Outcome>>(
     node: &Node<R>,
     info: MemberInfo,
-    own_urls: Option<&str>,
+    dialed: impl Fn(&str) -> Option<String>,
 ) -> Member {
     let id = node.member_id_of(&info.name);
     let MemberInfo {
@@ -55,13 +55,13 @@ fn member<R: Replication<Outcome>>(
     } else {
         (client_url, !primary)
     };
-    let client_url = own_urls.filter(|_| !is_learner).unwrap_or(&client_url);
+    let own_urls = dialed(&client_url).filter(|_| !is_learner);
     let urls = |list: &str| list.split_terminator(',').map(str::to_owned).collect();
     Member {
         id,
         name,
         peer_ur_ls: urls(&peer_url),
-        client_ur_ls: urls(client_url),
+        client_ur_ls: urls(&own_urls.unwrap_or(client_url)),
         is_learner,
     }
 }
@@ -83,10 +83,10 @@ impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
             self.node.barrier().await?;
         }
         let members = self.node.replication().status().members;
-        let own_urls = dialed.and_then(|dialed| dialed.urls(&members));
+        let own_urls = |advertised: &str| dialed.as_ref()?.urls(&members, advertised);
         let members = members
-            .into_iter()
-            .map(|info| member(&self.node, info, own_urls.as_deref()))
+            .iter()
+            .map(|info| member(&self.node, info.clone(), own_urls))
             .collect();
         let header = Some(self.node.current_header());
         Ok(Response::new(MemberListResponse { header, members }))
