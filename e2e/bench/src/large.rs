@@ -21,6 +21,7 @@ mod copies;
 mod replicated;
 mod single;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,10 +30,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{Client, GetOptions};
 use serde::Serialize;
 use serde_json::Value;
+use standby_testkit::Cgroup;
 
 use crate::generator::Generator;
 use crate::{existing_file, node_binary, positive, save, select_by_name};
-use standby_e2e::cluster::cgroup;
 use standby_e2e::paths::cache_directory;
 use standby_e2e::programs::{self, Programs};
 use standby_e2e::progress::Progress;
@@ -104,6 +105,8 @@ struct Bench<'a> {
     free_bytes: u64,
     progress: &'a Progress,
     results: Results,
+    /// One for each limited process. They are removed when the benchmark ends.
+    cgroups: RefCell<Vec<Cgroup>>,
 }
 
 /// The largest number of objects for which `copies` copies fit in `free_bytes`. Each copy needs a
@@ -123,10 +126,6 @@ fn node_flags(objects: u64) -> [String; 2] {
         format!("--memory-limit={MEMORY_LIMIT_BYTES}"),
         format!("--quota-backend-bytes={quota}"),
     ]
-}
-
-fn cgroup_name() -> String {
-    format!("bench-large-{}", std::process::id())
 }
 
 async fn expect_objects(client: &mut Client, objects: u64) -> Result<()> {
@@ -182,11 +181,9 @@ impl Bench<'_> {
         self.progress
             .println(&format!("  {name} has the PID {pid}"));
         if !self.options.no_cgroup {
-            cgroup::limit_memory(
-                &format!("{}/{name}", cgroup_name()),
-                pid,
-                MEMORY_LIMIT_BYTES,
-            )?;
+            let cgroup = Cgroup::with_memory(MEMORY_LIMIT_BYTES)?;
+            cgroup.add(pid)?;
+            self.cgroups.borrow_mut().push(cgroup);
         }
         Ok(())
     }
@@ -265,11 +262,10 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
         directory: directory.path(),
         progress: &progress,
         results,
+        cgroups: RefCell::default(),
     };
-    let outcome = tokio::select! {
+    tokio::select! {
         outcome = bench.measure(json) => outcome,
         _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
-    };
-    cgroup::remove(&cgroup_name()).await?;
-    outcome
+    }
 }

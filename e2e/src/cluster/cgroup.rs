@@ -70,23 +70,6 @@ pub fn create(name: &str) -> Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// Moves a process into the cgroup `name`, and limits its memory, including the page cache.
-pub fn limit_memory(name: &str, process: u32, bytes: u64) -> Result<()> {
-    create(name)?;
-    let (hierarchy, limit, swap) = if is_unified() {
-        ("", "memory.max", "memory.swap.max")
-    } else {
-        ("memory", "memory.limit_in_bytes", "memory.swappiness")
-    };
-    // Pods do not swap. The file is missing if the kernel cannot.
-    let _ = std::fs::write(Path::new(ROOT).join(hierarchy).join(name).join(swap), "0");
-    for (file, value) in [(limit, bytes), ("cgroup.procs", process.into())] {
-        let file = Path::new(ROOT).join(hierarchy).join(name).join(file);
-        std::fs::write(&file, value.to_string()).map_err(Error::file("write", &file))?;
-    }
-    Ok(())
-}
-
 /// Gives the cgroup `name` the weight that the kubelet gives a pod which requests `millicores`.
 pub fn request_cpu(name: &str, millicores: usize) -> Result<()> {
     let shares = (1_024 * millicores / 1_000).max(2);

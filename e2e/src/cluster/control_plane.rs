@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
+use standby_testkit::EtcdUrls;
 
 use super::cgroup;
 use super::host::Host;
@@ -172,23 +173,18 @@ fn pki(layout: Layout, file: &str) -> String {
 }
 
 fn etcd(layout: Layout) -> Vec<String> {
-    let client = layout.etcd_url();
-    let peer = format!("http://{}:2380", layout.control_address());
-    vec![
-        "--name=control".into(),
+    let cluster = [EtcdUrls::at("control", &layout.control_address(), "http")];
+    let mut flags = cluster[0].flags(&cluster);
+    flags.extend([
         format!("--data-dir={}", layout.control().join("etcd").display()),
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster=control={peer}"),
         format!("--cert-file={}", pki(layout, "etcd.crt")),
         format!("--key-file={}", pki(layout, "etcd.key")),
         format!("--trusted-ca-file={}", pki(layout, "ca-etcd.crt")),
         "--client-cert-auth".into(),
         // This etcd's durability is not under test, and it shares a disk with the nodes that are.
         "--unsafe-no-fsync".into(),
-    ]
+    ]);
+    flags
 }
 
 fn api_server(layout: Layout) -> Vec<String> {

@@ -1,24 +1,21 @@
 //! Generates the certificates, keys and kubeconfigs of a local cluster. They are discarded with the
 //! cluster.
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SanType,
+    CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair, KeyUsagePurpose,
 };
 use serde_json::json;
+use standby_testkit::Ca;
 
 use super::layout::{HOSTS, Layout};
 use crate::error::{Error, Result};
 
 /// A certificate authority.
-struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-}
+struct Authority(Ca);
 
 /// The subject and SANs of a certificate.
 struct Subject<'a> {
@@ -136,58 +133,31 @@ impl<'a> Subject<'a> {
     }
 }
 
-fn named(name: &str, organization: Option<&str>) -> DistinguishedName {
-    let mut full = DistinguishedName::new();
-    full.push(DnType::CommonName, name);
-    if let Some(organization) = organization {
-        full.push(DnType::OrganizationName, organization);
-    }
-    full
-}
-
 impl Authority {
     fn new(directory: &Path, name: &str) -> Result<Self> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name = named(&format!("standby local {name}"), None);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![
-            KeyUsagePurpose::KeyCertSign,
-            KeyUsagePurpose::DigitalSignature,
-        ];
-        let key = KeyPair::generate()?;
-        let certificate = params.self_signed(&key)?.pem();
-        write(&directory.join(format!("ca-{name}.crt")), &certificate)?;
-        Ok(Self {
-            issuer: Issuer::new(params, key),
-        })
+        let ca = Ca::new(&format!("standby local {name}"));
+        write(&directory.join(format!("ca-{name}.crt")), &ca.own.0)?;
+        Ok(Self(ca))
     }
 
     fn issue(&self, directory: &Path, subject: &Subject<'_>) -> Result<()> {
-        let mut params = CertificateParams::default();
-        params.distinguished_name = named(subject.name, subject.organization);
+        let mut params = CertificateParams::new(subject.addresses.clone())?;
+        let mut name = DistinguishedName::new();
+        name.push(DnType::CommonName, subject.name);
+        if let Some(organization) = subject.organization {
+            name.push(DnType::OrganizationName, organization);
+        }
+        params.distinguished_name = name;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
-        for address in &subject.addresses {
-            params
-                .subject_alt_names
-                .push(match address.parse::<IpAddr>() {
-                    Ok(ip) => SanType::IpAddress(ip),
-                    Err(_) => SanType::DnsName(address.as_str().try_into()?),
-                });
-        }
-        let key = KeyPair::generate()?;
-        let certificate = params.signed_by(&key, &self.issuer)?.pem();
-        write(
-            &directory.join(format!("{}.crt", subject.file)),
-            &certificate,
-        )?;
-        write(
-            &directory.join(format!("{}.key", subject.file)),
-            &key.serialize_pem(),
-        )
+        let (certificate, key) =
+            (self.0.sign(&params)).map_err(|error| Error::Unexpected(error.to_string()))?;
+        let file = subject.file;
+        write(&directory.join(format!("{file}.crt")), &certificate)?;
+        write(&directory.join(format!("{file}.key")), &key)
     }
 }
 

@@ -5,6 +5,7 @@
 //! the control plane's usual address, which runs in this process.
 
 use serde_json::Value;
+use standby_testkit::EtcdUrls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
@@ -89,7 +90,7 @@ impl ZonalCluster {
         let layout = self.cluster.layout;
         let urls: Vec<_> = members
             .iter()
-            .map(|host| client_url(layout, *host))
+            .map(|host| member(layout, *host).client)
             .collect();
         let pki = layout.pki();
         let pki = pki.display();
@@ -110,24 +111,17 @@ pub fn previous(host: HostName) -> HostName {
     HOSTS[(index + HOSTS.len() - 1) % HOSTS.len()]
 }
 
-fn client_url(layout: Layout, host: HostName) -> String {
-    format!("https://{}:2379", layout.host_address(host))
+fn member(layout: Layout, host: HostName) -> EtcdUrls {
+    EtcdUrls::at(&format!("{host}"), &layout.host_address(host), "http")
 }
 
 fn start_member(host: Host, programs: &Programs) -> Result<()> {
-    let peer_url = |name| format!("http://{}:2380", host.layout.host_address(name));
-    let members = HOSTS.map(|name| format!("{name}={}", peer_url(name)));
-    let client = client_url(host.layout, host.name);
-    let peer = peer_url(host.name);
-    let flags = [
-        format!("--name={}", host.name),
-        format!("--data-dir={}", host.directory().join("etcd").display()),
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster={}", members.join(",")),
-    ];
+    let cluster = HOSTS.map(|name| member(host.layout, name));
+    let mut flags = member(host.layout, host.name).flags(&cluster);
+    flags.push(format!(
+        "--data-dir={}",
+        host.directory().join("etcd").display()
+    ));
     Program::Etcd.start_on(host, programs, &flags)
 }
 
@@ -137,7 +131,7 @@ async fn start_api_server(host: Host, programs: &Programs, api: &Kubernetes) -> 
     let flags = [
         format!("--advertise-address={address}"),
         format!("--bind-address={address}"),
-        format!("--etcd-servers={}", client_url(host.layout, host.name)),
+        format!("--etcd-servers={}", member(host.layout, host.name).client),
     ];
     Program::ApiServer.start_on(host, programs, &flags)?;
     let server = format!("--server=https://{address}:{API_PORT}");

@@ -57,11 +57,7 @@ impl Certificates {
     /// A directory for a node's `--tls-dir`.
     pub fn for_node(&self, name: &str) -> anyhow::Result<PathBuf> {
         let dir = self.dir.path().join(name);
-        fs::create_dir(&dir)?;
-        let (certificate, key) = issue(&self.ca, &[NODE_IDENTITY, name])?;
-        fs::write(dir.join("tls.crt"), certificate)?;
-        fs::write(dir.join("tls.key"), key)?;
-        fs::write(dir.join("ca.crt"), &self.ca.own.0)?;
+        write(&self.ca, issue(&self.ca, &[NODE_IDENTITY, name])?, &dir)?;
         let (certificate, key) = issue(&self.feed_ca, &[FEED_IDENTITY])?;
         fs::write(dir.join("feed.crt"), certificate)?;
         fs::write(dir.join("feed.key"), key)?;
@@ -79,24 +75,17 @@ impl Certificates {
 
     /// Writes `tls.crt`, `tls.key` and `ca.crt` to `dir`, for a server such as an archiver.
     pub fn for_server(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
-        self.write(self.server_only(name)?, dir)
+        write(&self.ca, self.server_only(name)?, dir)
     }
 
     /// Like [`Self::for_server`], for a process that is also a client, such as a mirror.
     pub fn for_peer(&self, name: &str, dir: &Path) -> anyhow::Result<()> {
-        self.write(issue(&self.ca, &[name])?, dir)
+        write(&self.ca, issue(&self.ca, &[name])?, dir)
     }
 
     /// The TLS configuration with which the holder of a certificate for `name` connects.
     pub fn peer(&self, name: &str) -> anyhow::Result<Arc<ClientConfig>> {
         Ok(Arc::new(self.presenting(&issue(&self.ca, &[name])?)?))
-    }
-
-    fn write(&self, (certificate, key): Pair, dir: &Path) -> anyhow::Result<()> {
-        fs::create_dir_all(dir)?;
-        fs::write(dir.join("tls.crt"), certificate)?;
-        fs::write(dir.join("tls.key"), key)?;
-        Ok(fs::write(dir.join("ca.crt"), &self.ca.own.0)?)
     }
 
     /// The TLS configuration of an archiver, if it dialed the nodes with its control port's
@@ -117,11 +106,7 @@ impl Certificates {
         if validity == Validity::Expired {
             params.not_after = rcgen::date_time_ymd(2001, 1, 1);
         }
-        let (certificate, key) = self.feed_ca.sign(&params)?;
-        fs::create_dir_all(dir)?;
-        fs::write(dir.join("tls.crt"), certificate)?;
-        fs::write(dir.join("tls.key"), key)?;
-        Ok(fs::write(dir.join("ca.crt"), &self.feed_ca.own.0)?)
+        write(&self.feed_ca, self.feed_ca.sign(&params)?, dir)
     }
 
     /// The TLS configuration of the site `name`, if it dialed the nodes as their clients do.
@@ -208,4 +193,11 @@ fn issue(ca: &Ca, names: &[&str]) -> anyhow::Result<Pair> {
     // Python 3.13 and later require it, and the operator's certificates have it.
     params.use_authority_key_identifier_extension = true;
     ca.sign(&params)
+}
+
+fn write(ca: &Ca, (certificate, key): Pair, dir: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(dir)?;
+    fs::write(dir.join("tls.crt"), certificate)?;
+    fs::write(dir.join("tls.key"), key)?;
+    Ok(fs::write(dir.join("ca.crt"), &ca.own.0)?)
 }

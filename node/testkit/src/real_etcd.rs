@@ -1,29 +1,22 @@
 //! A real etcd cluster on loopback.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use etcd_client::{Client, ConnectOptions};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
-use crate::{Certificates, Polling, free_port};
+use crate::{Certificates, EtcdMember, EtcdUrls, Polling};
 
 const HOST: &str = "127.0.0.1";
 /// Timeout for the members to elect a leader.
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-struct Member {
-    command: Command,
-    /// `None` before the start and after a kill.
-    process: Option<Child>,
-}
-
 /// An etcd cluster, whose members are killed on drop.
 pub struct RealEtcd {
-    members: Vec<Member>,
+    members: Vec<EtcdMember>,
     /// The members' client URLs.
     pub urls: Vec<String>,
     options: ConnectOptions,
@@ -41,7 +34,8 @@ impl RealEtcd {
     /// Starts one empty member of `program` with further `flags`.
     pub async fn start_with(program: &Path, has_tls: bool, flags: &[&str]) -> anyhow::Result<Self> {
         let (mut etcd, _) = Self::configure(program, 1, has_tls)?;
-        etcd.members[0].command.args(flags);
+        let flags: Vec<_> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        etcd.members[0].add_flags(&flags);
         etcd.restart().await?;
         Ok(etcd)
     }
@@ -49,74 +43,49 @@ impl RealEtcd {
     /// Starts one member, `m0`, that never syncs its disk. Before that, `prepare` gets its data
     /// directory and its peer URL.
     pub async fn start_unsynced(prepare: impl FnOnce(&Path, &str)) -> anyhow::Result<Self> {
-        let (mut etcd, peers) = Self::configure(crate::programs::etcd(), 1, false)?;
-        etcd.members[0].command.arg("--unsafe-no-fsync");
-        prepare(&etcd.dir.path().join("m0.etcd"), &peers[0]);
+        let (mut etcd, cluster) = Self::configure(crate::programs::etcd(), 1, false)?;
+        etcd.members[0].add_flags(&["--unsafe-no-fsync".to_owned()]);
+        prepare(&etcd.dir.path().join("m0"), &cluster[0].peer);
         etcd.restart().await?;
         Ok(etcd)
     }
 
-    /// Returns members that have not started yet, and their peer URLs.
+    /// Returns members that have not started yet, and their URLs.
     fn configure(
         program: &Path,
         members: usize,
         has_tls: bool,
-    ) -> anyhow::Result<(Self, Vec<String>)> {
-        let urls = |scheme| -> anyhow::Result<Vec<_>> {
-            (0..members)
-                .map(|_| Ok(format!("{scheme}://{HOST}:{}", free_port()?)))
-                .collect()
-        };
+    ) -> anyhow::Result<(Self, Vec<EtcdUrls>)> {
+        let scheme = if has_tls { "https" } else { "http" };
+        let cluster = (0..members).map(|index| EtcdUrls::on_loopback(index, scheme, "http"));
+        let cluster = cluster.collect::<Result<Vec<_>, _>>()?;
         let mut etcd = Self {
             members: Vec::new(),
-            urls: urls(if has_tls { "https" } else { "http" })?,
+            urls: cluster.iter().map(|urls| urls.client.clone()).collect(),
             options: ConnectOptions::new(),
             dir: tempfile::tempdir()?,
         };
-        let peers = urls("http")?;
         let certificates = Certificates::make()?;
         certificates.for_peer(HOST, etcd.dir.path())?;
         certificates.for_peer("client", &etcd.credentials_dir())?;
-        let cluster = peers
-            .iter()
-            .enumerate()
-            .map(|(at, url)| format!("m{at}={url}"));
-        let cluster = cluster.collect::<Vec<_>>().join(",");
-        for (at, (client, peer)) in etcd.urls.iter().zip(&peers).enumerate() {
-            let flags = format!(
-                "--name=m{at} --initial-cluster={cluster} --listen-client-urls={client} \
-                 --advertise-client-urls={client} --listen-peer-urls={peer} \
-                 --initial-advertise-peer-urls={peer} --bcrypt-cost=4"
-            );
-            let mut command = Command::new(program);
-            command
-                .args(flags.split(' '))
-                .current_dir(&etcd.dir)
-                .kill_on_drop(true);
-            command.stderr(File::create(etcd.dir.path().join(format!("m{at}.log")))?);
+        for own in &cluster {
+            let mut member = EtcdMember::new(program, etcd.dir.path(), own, &cluster);
+            member.add_flags(&["--bcrypt-cost=4".to_owned()]);
             if has_tls {
-                command.args([
-                    "--cert-file=tls.crt",
-                    "--key-file=tls.key",
-                    "--trusted-ca-file=ca.crt",
-                    "--client-cert-auth",
-                ]);
+                member.secure_clients(etcd.dir.path());
                 etcd.options =
                     ConnectOptions::new().with_tls(certificates.mutual_client_config(HOST));
             }
-            etcd.members.push(Member {
-                command,
-                process: None,
-            });
+            etcd.members.push(member);
         }
-        Ok((etcd, peers))
+        Ok((etcd, cluster))
     }
 
     /// Starts the killed members.
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         for member in &mut self.members {
-            if member.process.is_none() {
-                member.process = Some(member.command.spawn()?);
+            if member.pid().is_none() {
+                member.start()?;
             }
         }
         self.client().await.map(drop)
@@ -124,10 +93,7 @@ impl RealEtcd {
 
     /// Kills a member with SIGKILL.
     pub async fn kill(&mut self, at: usize) -> anyhow::Result<()> {
-        if let Some(mut child) = self.members[at].process.take() {
-            child.kill().await?;
-        }
-        Ok(())
+        Ok(self.members[at].kill().await?)
     }
 
     /// Restores the only member from its own snapshot, with `--bump-revision`.
@@ -139,9 +105,9 @@ impl RealEtcd {
         }
         self.kill(0).await?;
         std::fs::write(self.dir.path().join("snapshot.db"), file)?;
-        std::fs::remove_dir_all(self.dir.path().join("m0.etcd"))?;
+        std::fs::remove_dir_all(self.dir.path().join("m0"))?;
         let flags = format!(
-            "snapshot restore snapshot.db --data-dir=m0.etcd --mark-compacted \
+            "snapshot restore snapshot.db --data-dir=m0 --mark-compacted \
              --bump-revision={amount}"
         );
         let mut restore = Command::new(crate::programs::etcdutl());
@@ -155,7 +121,7 @@ impl RealEtcd {
     pub async fn erase(&mut self) -> anyhow::Result<()> {
         for at in 0..self.members.len() {
             self.kill(at).await?;
-            std::fs::remove_dir_all(self.dir.path().join(format!("m{at}.etcd")))?;
+            std::fs::remove_dir_all(self.dir.path().join(format!("m{at}")))?;
         }
         self.restart().await
     }

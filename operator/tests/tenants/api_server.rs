@@ -180,7 +180,7 @@ async fn handle(
             if path.len() == 3 {
                 patched["status"] = sent["status"].take();
             } else {
-                merge(&mut patched, sent);
+                json_patch::merge(&mut patched, &sent);
             }
             ("MODIFIED", patched)
         }
@@ -211,21 +211,4 @@ fn is_selected(object: &Value, selector: &str) -> bool {
         Some((key, value)) => labels[key] == value,
         None => !labels[requirement].is_null(),
     })
-}
-
-/// Applies a JSON merge patch.
-fn merge(target: &mut Value, patch: Value) {
-    let Value::Object(fields) = patch else {
-        return *target = patch;
-    };
-    if !target.is_object() {
-        *target = json!({});
-    }
-    for (name, value) in fields {
-        if value.is_null() {
-            target.as_object_mut().unwrap().remove(&name);
-        } else {
-            merge(&mut target[name], value);
-        }
-    }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use etcd_client::GetOptions;
 use serde::Serialize;
-use standby_testkit::{LoopbackCluster, connect, free_port};
+use standby_testkit::{EtcdUrls, LoopbackCluster, connect, free_port};
 use tokio::process::Command;
 
 use super::Bench;
@@ -94,26 +94,14 @@ impl Bench<'_> {
     }
 
     async fn restore_etcd(&self, snapshot: &Path, keys: i64) -> anyhow::Result<f64> {
-        let url = format!("http://{}", local_address()?);
-        let peer = format!("http://{}", local_address()?);
-        let member = [
-            format!("--initial-cluster=default={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-        ];
+        let cluster = [EtcdUrls::on_loopback(0, "http", "http")?];
+        let member = &cluster[0];
         let mut restore = Command::new(self.programs.path("etcdutl"));
-        restore
-            .args(["snapshot", "restore"])
-            .arg(snapshot)
-            .args(&member);
+        restore.args(["snapshot", "restore"]).arg(snapshot);
+        restore.args(member.identity_flags(&cluster));
         let mut serve = Command::new(self.programs.path("etcd"));
-        serve.args(&member).args(["--listen-peer-urls", &peer]);
-        serve.args([
-            "--listen-client-urls",
-            &url,
-            "--advertise-client-urls",
-            &url,
-        ]);
-        self.time(restore, serve, &url, keys).await
+        serve.args(member.flags(&cluster));
+        self.time(restore, serve, &member.client, keys).await
     }
 
     async fn time(

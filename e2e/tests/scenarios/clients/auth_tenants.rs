@@ -6,7 +6,6 @@ use std::fmt::Debug;
 
 use etcd_client::{Client, ConnectOptions, DeleteOptions, GetOptions, Permission, UserAddOptions};
 use kube::ResourceExt;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
@@ -15,6 +14,7 @@ use standby_e2e::faults;
 use standby_e2e::limits::{
     CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, LONG_PUT_TIMEOUT, POD_REPLACED_TIMEOUT,
 };
+use standby_testkit::Ca;
 use standby_workload::Target;
 
 use crate::runner::TestEnv;
@@ -27,19 +27,19 @@ const DENIED: &str = "etcdserver: permission denied";
 const FAILED: &str = "etcdserver: authentication failed";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let ca = Authority::new().map_err(unexpected)?;
-    store_secret(env, "tenant-ca", json!({"ca.crt": ca.certificate})).await?;
+    let ca = Ca::new("tenants");
+    store_secret(env, "tenant-ca", json!({"ca.crt": ca.own.0})).await?;
     store_secret(env, "root", json!({"password": PASSWORDS[0]})).await?;
     let db = Database::submit(&env.cluster, &env.namespace, &(manifest("db") + OPTIONS)).await?;
     expect_auth_from_the_start(&db).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
     let service = db.target().await?;
-    let mut admin = connect(&ca.certify(&service, "root")?, None).await?;
+    let mut admin = connect(&certify(&ca, &service, "root")?, None).await?;
     let mut tenants = Vec::new();
     for name in ["a", "b"] {
         add_tenant(&mut admin, name, None).await?;
-        tenants.push((name, connect(&ca.certify(&service, name)?, None).await?));
+        tenants.push((name, connect(&certify(&ca, &service, name)?, None).await?));
     }
     add_tenant(&mut admin, "c", Some("of c")).await?;
     // This client does not renew its token.
@@ -58,7 +58,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     expect_confined_on_every_node(&db).await?;
 
-    let mut admin = connect(&ca.certify(&service, "root")?, None).await?;
+    let mut admin = connect(&certify(&ca, &service, "root")?, None).await?;
     remove_tenant(&mut admin, "a").await?;
     expect_error(tenants[0].1.get("/a/before", None).await, DENIED)?;
     rotate_root_password(env, &db).await
@@ -73,38 +73,12 @@ fn expect_error<T>(result: std::result::Result<T, impl Debug>, text: &str) -> Re
     ensure(seen.contains(text), || format!("not {text:?}: {seen}"))
 }
 
-pub(super) struct Authority {
-    pub(super) certificate: String,
-    issuer: Issuer<'static, KeyPair>,
-}
-
-impl Authority {
-    pub(super) fn new() -> std::result::Result<Self, rcgen::Error> {
-        let mut params = named("tenants");
-        let key = KeyPair::generate()?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        Ok(Self {
-            certificate: params.self_signed(&key)?.pem(),
-            issuer: Issuer::new(params, key),
-        })
-    }
-
-    /// `target`, with a client certificate for the user `name`.
-    pub(super) fn certify(&self, target: &Target, name: &str) -> Result<Target> {
-        let key = KeyPair::generate().map_err(unexpected)?;
-        let certificate = named(name).signed_by(&key, &self.issuer);
-        let mut target = target.clone();
-        let tls = target.tls.as_mut().ok_or_else(|| unexpected("no TLS"))?;
-        tls.certificate = certificate.map_err(unexpected)?.pem();
-        tls.key = key.serialize_pem();
-        Ok(target)
-    }
-}
-
-fn named(name: &str) -> CertificateParams {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params
+/// `target`, with a client certificate of `ca` for the user `name`.
+pub(super) fn certify(ca: &Ca, target: &Target, name: &str) -> Result<Target> {
+    let mut target = target.clone();
+    let tls = target.tls.as_mut().ok_or_else(|| unexpected("no TLS"))?;
+    (tls.certificate, tls.key) = ca.issue(rand::random(), name, &[]);
+    Ok(target)
 }
 
 pub(super) async fn store_secret(env: &TestEnv, name: &str, data: Value) -> Result<()> {

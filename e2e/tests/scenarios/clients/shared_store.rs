@@ -19,9 +19,10 @@ use standby_e2e::load::api_server::{self, History, kubeconfig, start_api_server,
 use standby_e2e::load::application::{Address, Application};
 use standby_e2e::load::zeo::python::spawn_logged;
 use standby_e2e::manual::example;
+use standby_testkit::Ca;
 use tokio::process::{Child, Command};
 
-use super::auth_tenants::{Authority, add_tenant, connect, store_secret, unexpected};
+use super::auth_tenants::{add_tenant, certify, connect, store_secret, unexpected};
 use crate::runner::TestEnv;
 use crate::support::backups::{self, Store};
 
@@ -40,10 +41,9 @@ struct Tenant {
 }
 
 impl Tenant {
-    async fn start(db: &Database<'_>, ca: &Authority, name: &str) -> Result<Self> {
+    async fn start(db: &Database<'_>, ca: &Ca, name: &str) -> Result<Self> {
         let cluster = db.cluster;
-        let tls = ca
-            .certify(&db.target().await?, name)?
+        let tls = certify(ca, &db.target().await?, name)?
             .tls
             .ok_or_else(|| unexpected("no TLS"))?;
         let names = [(
@@ -132,8 +132,8 @@ impl Tenant {
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let store = Store::start(env).await?;
-    let ca = Authority::new().map_err(unexpected)?;
-    store_secret(env, "tenant-ca", json!({"ca.crt": ca.certificate})).await?;
+    let ca = Ca::new("tenants");
+    store_secret(env, "tenant-ca", json!({"ca.crt": ca.own.0})).await?;
     store_secret(env, "db-root-password", json!({"password": "of root"})).await?;
     let quota = example(GUIDE, "The quota")?
         .replace("400Mi", "16Mi")
@@ -143,7 +143,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let db = Database::submit(&env.cluster, &env.namespace, &manifest).await?;
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     db.wait_for_relays().await?;
-    let mut admin = connect(&ca.certify(&db.target().await?, "root")?, None).await?;
+    let mut admin = connect(&certify(&ca, &db.target().await?, "root")?, None).await?;
     add_tenant(&mut admin, "red", None).await?;
     add_tenant(&mut admin, "blue", None).await?;
     let mut blue = Box::pin(Tenant::start(&db, &ca, "blue")).await?;
@@ -243,7 +243,7 @@ async fn fill_and_recover(
     red.expect_leaders()
 }
 
-async fn restore(env: &TestEnv, db: &Database<'_>, ca: &Authority, red: Tenant) -> Result<Tenant> {
+async fn restore(env: &TestEnv, db: &Database<'_>, ca: &Ca, red: Tenant) -> Result<Tenant> {
     red.api.kubectl(&["create", "namespace", "shop"]).await?;
     // The owner's key comes after those of its dependents.
     let uid = red.create("shop", json!({"name": "owner"}), 0).await?.uid();
@@ -309,7 +309,7 @@ async fn restore(env: &TestEnv, db: &Database<'_>, ca: &Authority, red: Tenant) 
     Ok(red)
 }
 
-async fn move_away(env: &TestEnv, db: &Database<'_>, ca: &Authority, red: Tenant) -> Result<()> {
+async fn move_away(env: &TestEnv, db: &Database<'_>, ca: &Ca, red: Tenant) -> Result<()> {
     let last = red
         .create("shop", json!({"name": "last"}), 0)
         .await?

@@ -1,6 +1,7 @@
 //! A cluster's Secrets under the core's rules of renewal, applied in the order of the operator's I/O layer.
 
 use jiff::{SignedDuration, Timestamp};
+use json_patch::merge;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 use standby_operator_core::resources::ca_rotation::{self, Step};
@@ -8,8 +9,6 @@ use standby_operator_core::resources::expiry::Expiry;
 use standby_operator_core::resources::pki::{Authority, Subject};
 use standby_operator_core::resources::secret::{self, KEY_CERTIFICATE};
 use standby_operator_core::spec::validate::ValidatedCluster;
-
-use crate::simulation::merge;
 
 /// A CA of this age is rotated about three months later.
 const CA_AGE: SignedDuration = SignedDuration::from_hours(2_340 * 24);

@@ -226,24 +226,8 @@ fn debug_output_omits_private_keys() {
 
 /// Applies a JSON merge patch, as the API server would.
 fn patched(secret: &Secret, patch: &Value) -> Secret {
-    fn merge(into: &mut Value, patch: &Value) {
-        for (key, value) in patch.as_object().expect("an object") {
-            match value {
-                Value::Null => {
-                    into.as_object_mut().expect("an object").remove(key);
-                }
-                Value::Object(_) => {
-                    if !into[key].is_object() {
-                        into[key] = json!({});
-                    }
-                    merge(&mut into[key], value);
-                }
-                other => into[key] = other.clone(),
-            }
-        }
-    }
     let mut value = serde_json::to_value(secret).expect("json");
-    merge(&mut value, patch);
+    json_patch::merge(&mut value, patch);
     serde_json::from_value(value).expect("a Secret")
 }
 

@@ -26,7 +26,7 @@ impl Sim {
     pub fn patch(&mut self, patch: &Value) {
         self.note(&format!("the spec is patched with {patch}"));
         let mut spec = json!(self.resource.spec);
-        merge(&mut spec, patch);
+        json_patch::merge(&mut spec, patch);
         *self.edit() = serde_json::from_value(spec).expect("a spec");
     }
 
@@ -217,20 +217,6 @@ impl Sim {
         let previous = self.hosts.insert(name.to_owned(), state);
         if previous.is_some_and(Host::is_down) && !state.is_down() {
             self.recovered_at.insert(name.to_owned(), self.now());
-        }
-    }
-}
-
-/// Applies a JSON merge patch.
-pub fn merge(target: &mut Value, patch: &Value) {
-    let (Some(fields), Some(changes)) = (target.as_object_mut(), patch.as_object()) else {
-        return target.clone_from(patch);
-    };
-    for (field, change) in changes {
-        if change.is_null() {
-            fields.remove(field);
-        } else {
-            merge(fields.entry(field).or_insert(json!({})), change);
         }
     }
 }

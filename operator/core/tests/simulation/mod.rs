@@ -46,7 +46,6 @@ use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 pub use self::capacity::{MIB, ResourceQuota, Store};
-pub use self::inputs::merge;
 use self::operator::{Operator, resource, valid_spec};
 pub use self::state::{Host, Pod, Pvc, Volume, Write, WriteCounts};
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use json_patch::merge;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -10,7 +11,7 @@ use serde_json::json;
 use self::Trait::*;
 use super::changes::{BROKEN, Change, MISSING_SECRET, REFUSED};
 use super::faults::{self, Fault, MEMORY_LIMIT_MIB, Target};
-use crate::simulation::{Sim, merge};
+use crate::simulation::Sim;
 
 /// The waits between events that let the operator's timeouts pass, or just not.
 const LONG_WAITS_SECONDS: [u64; 6] = [20, 50, 65, 80, 150, 400];

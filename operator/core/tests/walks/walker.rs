@@ -3,6 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use json_patch::merge;
 use serde_json::{Value, json};
 use standby_api::reasons::Phase;
 use standby_operator_core::model::ArchiveReport;
@@ -19,7 +20,7 @@ use super::faults::{self, Fault};
 use super::walk::Trait::*;
 use super::walk::{Event, Walk};
 use crate::simulation::operator::Operator;
-use crate::simulation::{Host, MIB, STEP_MS, Sim, merge};
+use crate::simulation::{Host, MIB, STEP_MS, Sim};
 
 /// The time that is skipped before each of several steps in a row without progress. The last repeats. After
 /// a minute without a pass, the operator would forget that a dry run was refused.

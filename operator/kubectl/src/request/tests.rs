@@ -23,19 +23,8 @@ fn cluster(changes: &Value) -> StandbyCluster {
                 node("db-3", "replica", false)],
         },
     });
-    merge(&mut cluster, changes);
+    json_patch::merge(&mut cluster, changes);
     serde_json::from_value(cluster).expect("a cluster")
-}
-
-fn merge(into: &mut Value, from: &Value) {
-    match (into, from) {
-        (Value::Object(into), Value::Object(from)) => {
-            for (key, value) in from {
-                merge(into.entry(key.clone()).or_insert(Value::Null), value);
-            }
-        }
-        (into, from) => *into = from.clone(),
-    }
 }
 
 fn healthy() -> StandbyCluster {

@@ -1,11 +1,12 @@
 //! The verbs `backup`, `backups` and `restore`.
 
+use json_patch::merge;
 use serde_json::{Value, json};
 use standby_kubectl::document::{BackupsDocument, StatusDocument};
 use standby_kubectl::render::Render;
 
 use crate::fixtures::{healthy, now, typed};
-use crate::server::{CLUSTERS, Server, merge};
+use crate::server::{CLUSTERS, Server};
 use crate::verbs::{error, run};
 
 const SAMPLE: &str = concat!(

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Parser;
+use json_patch::merge;
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use standby_kubectl::cli::Arguments;
@@ -21,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::fixtures::{healthy, now};
-use crate::server::{CLUSTERS, Server, merge};
+use crate::server::{CLUSTERS, Server};
 
 /// Runs the file that is named after the pod.
 const KUBECTL: &str = r#"cd "$0" && echo $$ >> pids && . "./${5#pod/}""#;

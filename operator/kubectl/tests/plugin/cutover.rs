@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
+use json_patch::merge;
 use serde_json::{Value, json};
 use standby_api::migration::CutoverStep::{Abort, Cancel, Check, Finish, Force, Freeze};
 use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest, CutoverStep};
@@ -13,7 +14,7 @@ use standby_kubectl::output::ProgressLine;
 use tokio::time::sleep;
 
 use crate::fixtures::healthy;
-use crate::server::{Server, merge};
+use crate::server::Server;
 use crate::verbs::{error, run};
 
 /// A step, its outcome, and the mirror's phase afterward.

@@ -2,6 +2,7 @@
 //! are tested against real nodes in `standby-node`.
 
 use clap::Parser;
+use json_patch::merge;
 use serde_json::{Value, json};
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::error::Result;
@@ -12,7 +13,7 @@ use tokio::net::TcpListener;
 
 use crate::fixtures::healthy;
 use crate::output::assert_snapshot;
-use crate::server::{Server, merge};
+use crate::server::Server;
 
 fn cluster(patch: &Value) -> Value {
     let mut cluster = healthy();

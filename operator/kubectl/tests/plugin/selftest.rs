@@ -1,10 +1,11 @@
 //! What `selftest` creates and deletes. No operator runs here, so every run ends early.
 
 use http::Method;
+use json_patch::merge;
 use serde_json::{Value, json};
 
 use crate::fixtures::healthy;
-use crate::server::{CLUSTERS, Server, merge};
+use crate::server::{CLUSTERS, Server};
 use crate::verbs::run;
 
 fn cluster_names(server: &Server) -> Vec<String> {

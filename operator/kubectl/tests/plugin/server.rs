@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt;
+use json_patch::merge;
 use kube::Client;
 use kube::client::Body;
 use serde_json::{Value, json};
@@ -257,23 +258,6 @@ fn listed(list: &str, object: &str) -> bool {
     };
     let kind = rest.split_once('/').map_or("", |(_, kind)| kind);
     list == format!("{start}/{kind}")
-}
-
-pub fn merge(into: &mut Value, from: &Value) {
-    let Value::Object(fields) = from else {
-        *into = from.clone();
-        return;
-    };
-    if !into.is_object() {
-        *into = json!({});
-    }
-    for (name, value) in fields {
-        if value.is_null() {
-            into.as_object_mut().expect("it is an object").remove(name);
-        } else {
-            merge(&mut into[name], value);
-        }
-    }
 }
 
 fn failure(code: u16, reason: &str, message: &str) -> Response<Body> {

@@ -1,6 +1,7 @@
 //! The verbs for sites, and replica groups in the other verbs.
 
 use clap::Parser;
+use json_patch::merge;
 use serde_json::{Value, json};
 use standby_api::site::Token;
 use standby_core::{ClusterId, Epoch, Index, Position};
@@ -10,7 +11,7 @@ use standby_operator_core::spec::requests::Requests;
 
 use crate::fixtures::{healthy, now, typed};
 use crate::output::{assert_snapshot, status};
-use crate::server::{Server, merge};
+use crate::server::Server;
 use crate::verbs::{error, run};
 
 const SECRET: &str = "/api/v1/namespaces/shop/secrets/db-site-b";

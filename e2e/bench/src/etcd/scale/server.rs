@@ -8,6 +8,7 @@ use etcd_client::{Client, ConnectOptions, Txn};
 use futures::{StreamExt as _, TryStreamExt as _};
 use procfs::ProcError;
 use procfs::process::Process;
+use standby_testkit::EtcdUrls;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -66,21 +67,16 @@ impl<'a> Launcher<'a> {
     pub async fn start_with(&self, flags: &[String]) -> Result<Server> {
         let directory = tempfile::tempdir_in(self.parent);
         let directory = directory.map_err(Error::file("create a directory in", self.parent))?;
-        let address = free_address()?;
-        let url = format!("http://{address}");
+        let cluster = [EtcdUrls::on_loopback(0, "http", "http")?];
+        let url = cluster[0].client.clone();
         let mut command = Command::new(self.program);
         if self.is_etcd {
-            let peer = format!("http://{}", free_address()?);
-            command.args([
-                format!("--listen-client-urls={url}"),
-                format!("--advertise-client-urls={url}"),
-                format!("--listen-peer-urls={peer}"),
-                format!("--initial-advertise-peer-urls={peer}"),
-                format!("--initial-cluster=default={peer}"),
-                "--log-level=error".to_owned(),
-            ]);
+            command
+                .args(cluster[0].flags(&cluster))
+                .arg("--log-level=error");
         } else {
-            command.args(["--standalone", "--client-listen", &address]);
+            let address = url.trim_start_matches("http://");
+            command.args(["--standalone", "--client-listen", address]);
         }
         let log = directory.path().join("log");
         command
@@ -100,12 +96,6 @@ impl<'a> Launcher<'a> {
         server.await_read().await?;
         Ok(server)
     }
-}
-
-fn free_address() -> Result<String> {
-    let port = standby_testkit::free_port();
-    let port = port.map_err(|error| Error::Unexpected(format!("no free port: {error:#}")))?;
-    Ok(format!("127.0.0.1:{port}"))
 }
 
 fn spawn(command: &mut Command) -> Result<Child> {
