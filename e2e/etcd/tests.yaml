@@ -190,7 +190,8 @@ alone:
   - e2e/TestDeleteEventDrop_Issue18089
 
 # The subset that `cargo xtask test` runs. A third part of a name selects a subtest.
-# Tests with deadlines of 2 s or less, such as TestHTTPHealthHandler, do not belong here.
+# Tests with deadlines of 2 s or less, such as TestHTTPHealthHandler, do not belong here. Nor do the
+# TestV3Metrics tests, which count a canceled watch without waiting for its client to exit.
 quick:
   - common/TestAuthPrefixPerm
   - common/TestAuthJWTOnly
@@ -199,7 +200,6 @@ quick:
   - e2e/TestConnectionMultiplexing
   - e2e/TestCtlV3AuthCertCN
   - e2e/TestCtlV3Snapshot
-  - e2e/TestV3MetricsInsecure
   - e2e/TestCurlV3CipherSuitesValid
   - e2e/TestCurlV3Auth
   - e2e/TestCurlV3CampaignNoTLS
