@@ -1,5 +1,9 @@
 //! Runs seeded ordinary loads against a node and against real etcd or `runzeo`, each in a cgroup of the
 //! same size and with mutual TLS. Whatever the other serves, the node must serve, and no limit may act.
+//!
+//! There is one exception. A connection keeps memory for each call that was open at once, and how many
+//! calls of a burst overlap depends on the machine. If rare bursts fill the node in this way, it may ask
+//! idle connections to reconnect.
 
 mod loads;
 mod server;
@@ -43,7 +47,9 @@ async fn compare(limit_mib: u64, scale: usize) -> Result<()> {
             tokio::try_join!(run(Program::Standby), run(Program::Original))?;
         compared += usize::from(theirs.is_ok());
         let ours = if theirs.is_ok() {
-            ours.and(node.expect_no_reaction().await)
+            let is_full = node.peak_mib().is_ok_and(|peak| peak > limit_mib / 4 * 3);
+            let allowed = (matches!(load, Load::RareBursts) && is_full).then_some("stream_tables");
+            ours.and(node.expect_no_reaction_except(allowed).await)
         } else {
             Ok(())
         };

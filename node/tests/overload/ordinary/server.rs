@@ -165,8 +165,13 @@ impl Server {
         standby_testkit::peak_mib(self.process.id())
     }
 
-    pub async fn expect_no_reaction(&self) -> Result<()> {
-        let reactions = http::metric(&self.other_address, "standby_node_refusals_total").await?;
+    pub async fn expect_no_reaction_except(&self, limit: Option<&str>) -> Result<()> {
+        const REFUSALS: &str = "standby_node_refusals_total";
+        let mut reactions = http::metric(&self.other_address, REFUSALS).await?;
+        if let Some(limit) = limit {
+            let series = format!("{REFUSALS}{{limit=\"{limit}\"}}");
+            reactions = reactions.saturating_sub(http::metric(&self.other_address, &series).await?);
+        }
         ensure!(reactions == 0, "limits acted {reactions} times");
         Ok(())
     }
