@@ -20,7 +20,7 @@ use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
 use crate::state::closed::{Checkpoint, engine_in, read_log};
 use crate::state::quarantine::Quarantine;
-use crate::state::recovery::continues;
+use crate::state::recovery::{continues, covers};
 use crate::state::{Leftovers, forget_damage, is_corruption, open_offline_in, record_damage};
 
 /// How far the log index and the revision of a state with losses move ahead. etcd's manual suggests
@@ -211,9 +211,7 @@ impl StoppedVolume<'_> {
         let log = self.log;
         let checkpoint = Checkpoint::read(dir, self.interface, &|_| false);
         let stored = checkpoint.map(|checkpoint| checkpoint.applied.index);
-        let can_recreate = dir == self.volume.engine_dir()
-            && log.base == Position::START
-            && stored <= Some(log.last.index);
+        let can_recreate = dir == self.volume.engine_dir() && covers(log, stored);
         let is_log_whole = can_recreate && log.damaged.is_none() && log.last != Position::START;
         // The files are examined before the state is opened, because that truncates a damaged journal.
         let damaged = match self.interface {

@@ -40,12 +40,16 @@ impl Opening<'_> {
             log,
             ..
         } = *self;
-        let can_rebuild =
-            config.never_promote || recovery::is_rebuildable(log, self.view, self.node);
         let replays = |applied| recovery::continues(log, applied);
+        // A log with the first entry may get to replace the state. Only the latest checkpoint shows whether
+        // that log is an older copy, and a damaged journal may end before it.
+        let suffices = |applied| log.base != Position::START && replays(applied);
+        let checkpoint = Checkpoint::read(&volume.engine_dir(), config.interface, &suffices);
+        let stored = checkpoint.as_ref().map(|found| found.applied.index);
+        let can_rebuild =
+            config.never_promote || recovery::is_rebuildable(log, stored, self.view, self.node);
         let mut leftovers = Leftovers::Keep;
-        if let Some(checkpoint) = Checkpoint::read(&volume.engine_dir(), config.interface, &replays)
-        {
+        if let Some(checkpoint) = checkpoint {
             leftovers = self.admit(checkpoint.applied)?;
             if leftovers == Leftovers::Discard && !can_rebuild {
                 self.require_stages(checkpoint)?;

@@ -3,7 +3,7 @@
 
 use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
-use standby_core::{Epoch, LogOutline, NodeId, Position, View};
+use standby_core::{Epoch, Index, LogOutline, NodeId, Position, View};
 use standby_interface::LEVEL_5;
 use standby_store::engine::FjallEngine;
 use standby_store::log::{LogError, LogWriter, Recovered};
@@ -21,12 +21,22 @@ pub struct Reconciled {
     pub refusal: Option<RefusalReason>,
 }
 
-/// Whether a lost state could be rebuilt, from the log or from another complete node. After a salvage,
-/// the view still lists this node under its former volume ID.
-pub fn is_rebuildable(log: &Recovered, view: Option<&View>, own: &NodeId) -> bool {
+/// Whether the log has every entry of a state whose last readable checkpoint is at `stored`.
+pub fn covers(log: &Recovered, stored: Option<Index>) -> bool {
+    log.base == Position::START && stored <= Some(log.last.index)
+}
+
+/// Whether a lost state that has reached `stored` could be rebuilt, from the log or from another complete
+/// node. After a salvage, the view still lists this node under its former volume ID.
+pub fn is_rebuildable(
+    log: &Recovered,
+    stored: Option<Index>,
+    view: Option<&View>,
+    own: &NodeId,
+) -> bool {
     let is_another = |node: &NodeId| node.volume != own.volume && node.name != own.name;
     let has_peer = |view: &View| !is_standalone(view) && view.complete.iter().any(is_another);
-    (log.damaged.is_none() && log.base == Position::START) || view.is_some_and(has_peer)
+    (log.damaged.is_none() && covers(log, stored)) || view.is_some_and(has_peer)
 }
 
 fn is_standalone(view: &View) -> bool {

@@ -29,7 +29,9 @@ use crate::workload::Zeo;
 
 for_each_interface!(seeds);
 
-const DEFAULT_SEEDS: &str = "0..30";
+/// In 367 and 626, an older log meets a damaged journal. In 842, the journal is lost with its mark, and in
+/// 939 all but the log.
+const DEFAULT_SEEDS: &str = "0..30,367,626,842,939";
 const SYNC_MARK: &str = "log/.synced";
 /// A node exits with these words if it meets damage that its next start can repair from the log.
 const RESTART_REQUEST: &str = "fatal error, exiting";
@@ -187,6 +189,13 @@ impl Case {
         volume: &Volume,
         (report, has_asked): (Result<String, String>, bool),
     ) -> Result<(Ending, BTreeSet<u64>), String> {
+        let (report, has_asked) = match report {
+            Err(error) if error.contains("pass --interface") => {
+                let flags = [S::INTERFACE.flag(), "--accept-data-loss"];
+                (volume.repair_with(&flags), true)
+            }
+            report => (report, has_asked),
+        };
         let report = match report {
             Ok(report) => report,
             Err(error) if error.contains("keep this volume") => {

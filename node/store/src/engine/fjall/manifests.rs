@@ -3,7 +3,8 @@
 //! A keyspace's file `current` names its manifest and has that file's checksum, which fjall never
 //! compares (lsm-tree 3.1, `version/recovery.rs`). It deletes the tables that a damaged manifest
 //! omits. It also deletes a keyspace without `current`, and all of them if the first has none
-//! (fjall 3.1, `recovery.rs`). The rest would open as a state with holes.
+//! (fjall 3.1, `recovery.rs`). The rest would open as a state with holes. Without any journal, fjall does not
+//! restore its sequence number (`db.rs`), so the tables' changes would be invisible, and overrule later ones.
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -11,6 +12,8 @@ use std::path::Path;
 
 use bytes::Buf as _;
 use xxhash_rust::xxh3::xxh3_128;
+
+use super::journals;
 
 /// The content of the file `version` in a database of fjall 3.
 const VERSION: &[u8] = b"FJL\x03";
@@ -49,6 +52,9 @@ pub(super) fn verify(dir: &Path) -> io::Result<()> {
     }
     if found < KEYSPACES {
         return Err(damaged(&parent, "lacks a directory"));
+    }
+    if journals::active(dir)?.is_none() {
+        return Err(damaged(dir, "lacks its journal"));
     }
     Ok(())
 }

@@ -134,9 +134,14 @@ fn what_an_open_has_recovered_counts_as_synced() {
 
 #[test]
 fn a_missing_journal_is_corruption() {
-    let written = Written::new(persist);
-    fs::remove_file(written.file("0.jnl")).unwrap();
-    assert!(open(written.dir.path()).unwrap_err().is_corruption());
+    for lost in [&["0.jnl"][..], &["0.jnl", MARK_FILE]] {
+        let written = Written::new(persist);
+        for name in lost {
+            fs::remove_file(written.file(name)).unwrap();
+        }
+        assert!(open(written.dir.path()).unwrap_err().is_corruption());
+        assert_eq!(journals::active(&written.file("")).unwrap(), None);
+    }
 }
 
 #[test]
