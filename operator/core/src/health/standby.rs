@@ -5,9 +5,6 @@ use standby_core::{Micros, NodeId};
 use super::connectivity::{describe_link, link_lost, peer_alive, unreachable_reason};
 use crate::model::{LinkState, NodeFacts, NodeReport, Observation, Peer};
 
-/// The silence that a primary reports for a node without a connection, in whole milliseconds.
-const NEVER_HEARD: Micros = Micros::from_millis(Micros(u64::MAX).as_millis());
-
 /// The health of a synchronous standby.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StandbyHealth {
@@ -83,7 +80,7 @@ fn evaluate_lost(
         && let Some(peer) = peer
         && peer.silent >= silence_min
         // A standby that has not connected yet may have adopted the view before the primary did.
-        && (link.state != LinkState::NotPrimary || peer.silent < NEVER_HEARD)
+        && (link.state != LinkState::NotPrimary || peer.connected)
     {
         let why = format!("{lost}, and {name} has lost it: {}", describe_link(link));
         return StandbyHealth::Failed { why };

@@ -37,7 +37,7 @@ pub struct Peer {
     pub connected: bool,
     /// The highest index that the follower has made durable in this epoch.
     pub durable: Index,
-    /// Time since the follower's last message.
+    /// Time since the follower's last message. It is very long for a follower that is not connected.
     pub silent: Micros,
     /// The failure detector's suspicion level. Zero if the primary does not report it.
     pub phi: f64,

@@ -90,7 +90,7 @@ fn resyncing_replica_does_not_become_a_pending_standby() {
 #[test]
 fn partition_between_primary_and_standby_counts_only_if_it_lasts() {
     let mut observation = observed(Some(healthy_view()));
-    observation.set_link(2, LinkState::NotPrimary);
+    observation.set_link(2, LinkState::Refused);
     let peer = &mut observation.report_of(1).peers[0];
     peer.connected = false;
     peer.silent = Micros::from_millis(200);

@@ -63,13 +63,15 @@ fn a_leaving_standby_stays_until_the_spare_node_has_caught_up() {
 
 #[test]
 fn a_standby_that_adopts_a_view_before_the_primary_keeps_its_role() {
-    for (silent, is_replaced) in [
-        (Micros::from_millis(u64::MAX / 1_000), false),
-        (Micros::from_millis(5_000), true),
+    // A node reports the longest silence for a peer without a connection, and the operator caps it.
+    for (connected, silent_ms, is_replaced) in [
+        (false, u64::MAX / 1_000, false),
+        (false, 1 << 40, false),
+        (true, 60_000, true),
     ] {
         let mut observation = four_nodes(full_view());
         let peer = &mut observation.report_of(1).peers[0];
-        (peer.connected, peer.silent) = (false, silent);
+        (peer.connected, peer.silent) = (connected, Micros::from_millis(silent_ms));
         observation.set_link(2, LinkState::NotPrimary);
         assert_eq!(next_standbys(&mut observation).is_some(), is_replaced);
     }
