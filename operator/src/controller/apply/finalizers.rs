@@ -2,7 +2,7 @@
 //! garbage-collects the remaining objects.
 
 use k8s_openapi::api::core::v1::Namespace;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, ObjectMeta, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
 use standby_api::names;
@@ -17,6 +17,8 @@ use crate::key::Key;
 
 /// Field manager for finalizers.
 pub const MANAGER_FINALIZER: &str = "standby-operator-finalizer";
+/// How often a finalizer's removal is tried in a row, while other clients change the object.
+const RELEASE_ATTEMPTS: u32 = 5;
 
 /// Removes the finalizers of a cluster that is being deleted.
 pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
@@ -101,7 +103,9 @@ pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
     })
 }
 
-/// Removes the operator's finalizer if present, conditional on the object's `resourceVersion`.
+/// Removes the operator's finalizer if present. Returns whether this call removed it.
+///
+/// The garbage collector changes the same objects during a deletion, so a conflict is no failure.
 async fn drop_finalizer<K>(
     api: &Api<K>,
     key: &Key,
@@ -110,16 +114,42 @@ async fn drop_finalizer<K>(
 where
     K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
 {
-    let rest: Vec<&String> = object
-        .finalizers()
+    let mut metadata = object.meta().clone();
+    let mut attempts = 1;
+    loop {
+        match patch_finalizers(api, key, &metadata).await {
+            Err(error) if error.is_not_found() => return Ok(false),
+            Err(error) if error.is_conflict() && attempts < RELEASE_ATTEMPTS => attempts += 1,
+            result => return result,
+        }
+        let read = api.get_metadata_opt(&key.name);
+        match call_api(BACKGROUND, format!("read {} again", key.name), read).await? {
+            Some(current) if current.metadata.uid == metadata.uid => metadata = current.metadata,
+            // The object is gone, and another one with its name must keep its finalizer.
+            _ => return Ok(false),
+        }
+    }
+}
+
+/// One attempt of [`drop_finalizer`], conditional on the object's `resourceVersion`.
+async fn patch_finalizers<K>(
+    api: &Api<K>,
+    key: &Key,
+    metadata: &ObjectMeta,
+) -> Result<bool, ApiError>
+where
+    K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
+{
+    let all = metadata.finalizers.as_deref().unwrap_or_default();
+    let rest: Vec<&String> = all
         .iter()
         .filter(|name| *name != names::FINALIZER_VIEW)
         .collect();
-    if rest.len() == object.finalizers().len() {
+    if rest.len() == all.len() {
         return Ok(false);
     }
     let patch = Patch::Merge(json!({"metadata": {
-        "resourceVersion": object.resource_version(),
+        "resourceVersion": metadata.resource_version,
         "finalizers": rest,
     }}));
     let params = PatchParams {

@@ -12,7 +12,7 @@ use standby_operator_core::resources::pki::{Authority, Subject, extra_names};
 use standby_operator_core::resources::secret;
 use standby_operator_core::spec::last_healthy::Revision;
 
-use super::{StepError, actions, endpoints, pki, storage, view};
+use super::{StepError, actions, endpoints, finalizers, pki, storage, view};
 use crate::context::Context;
 use crate::k8s::call;
 use crate::test_support::{Server, cluster, context, failure, key, serve, serve_echo};
@@ -346,6 +346,35 @@ async fn cluster_is_not_released_if_retaining_pvcs_failed() {
         .expect("task finishes")
         .expect_err("retaining failed");
     assert!(server.next_request().await.is_none(), "nothing is released");
+}
+
+#[tokio::test]
+async fn release_repeats_a_write_that_the_garbage_collector_overtook() {
+    let view = |uid: &str, version: &str, finalizers: Value| {
+        let mut view = stored(&healthy(), version);
+        view["metadata"]["uid"] = uid.into();
+        view["metadata"]["finalizers"] = finalizers;
+        view
+    };
+    for uid in ["first", "successor"] {
+        let (context, mut server) = context();
+        let run = tokio::spawn(async move { finalizers::release_view(&context, &key()).await });
+        let before = json!(["standby.dev/view", "foregroundDeletion"]);
+        serve(&mut server, 200, view("first", "7", before)).await;
+        serve(&mut server, 409, failure(409, "Conflict")).await;
+        let after = json!(["standby.dev/view", "example.com/other"]);
+        let (method, _) = serve(&mut server, 200, view(uid, "8", after)).await;
+        assert_eq!(method, Method::GET);
+        if uid == "first" {
+            let (_, body) = serve(&mut server, 200, view(uid, "9", json!([]))).await;
+            assert_eq!(
+                body["metadata"],
+                json!({"resourceVersion": "8", "finalizers": ["example.com/other"]})
+            );
+        }
+        run.await.expect("task finishes").expect("no error");
+        assert!(server.next_request().await.is_none());
+    }
 }
 
 /// Answers the reads of a Service and its slice, which the caches lack.
