@@ -33,6 +33,9 @@ LIVE_DOCUMENTS = 200
 PAUSE_SECONDS = 0.2
 TEXT_BYTES = 8_000
 BLOB_BYTES = 32_000
+# Each paragraph is an object of its own. With so many, the index merges its tables and starts a new
+# journal within an hour. A longer cycle would look like a leak, and could hide one.
+PARAGRAPHS = 20
 COMMITS_PER_VISIT = 10
 BLOB_CACHE_BYTES = 20_000_000
 
@@ -56,15 +59,19 @@ def add(db: ZODB.DB) -> None:
     with db.transaction() as connection:
         documents = connection.root().setdefault("documents", IOBTree())
         number = documents.maxKey() + 1 if documents else 0
+        paragraphs = [
+            PersistentMapping(text=os.urandom(TEXT_BYTES // PARAGRAPHS)) for _ in range(PARAGRAPHS)
+        ]
         documents[number] = PersistentMapping(
-            text=os.urandom(TEXT_BYTES), file=Blob(os.urandom(BLOB_BYTES))
+            paragraphs=paragraphs, file=Blob(os.urandom(BLOB_BYTES))
         )
         documents.pop(number - LIVE_DOCUMENTS, None)
 
 
 def checksum(document: Any) -> str:
+    text = b"".join(paragraph["text"] for paragraph in document["paragraphs"])
     with document["file"].open() as file:
-        return hashlib.sha256(document["text"] + file.read()).hexdigest()
+        return hashlib.sha256(text + file.read()).hexdigest()
 
 
 def visit(directory: Path) -> None:
