@@ -33,9 +33,10 @@ LIVE_DOCUMENTS = 200
 PAUSE_SECONDS = 0.2
 TEXT_BYTES = 8_000
 BLOB_BYTES = 32_000
-# Each paragraph is an object of its own. With so many, the index merges its tables and starts a new
-# journal within an hour. A longer cycle would look like a leak, and could hide one.
-PARAGRAPHS = 20
+# Each paragraph is an object of its own. The index's block cache keeps the blocks of merged tables
+# until it needs the space, so it fills even though the live data is small. With so many objects, it
+# is full within an hour. A slower rise would look like a leak, and could hide one.
+PARAGRAPHS = 200
 COMMITS_PER_VISIT = 10
 BLOB_CACHE_BYTES = 20_000_000
 
