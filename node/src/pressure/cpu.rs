@@ -11,6 +11,7 @@ use standby_control::v1;
 
 use super::counters::CpuCounters;
 use super::window::{Lasted, micros, push};
+use crate::limits::PRESSURE_WINDOW;
 
 /// The share of the time, in thousandths, from which throttling or waiting counts.
 const DELAYED_MIN: u64 = 500;
@@ -18,6 +19,10 @@ const DELAYED_MIN: u64 = 500;
 const STARVED_FACTOR: u64 = 4;
 /// A process that gets this many millicores is not starved.
 const STARVED_BELOW: u64 = 500;
+/// Starvation is over after this many readings without it. It must end before the hosts' busy readings
+/// leave the window, or the operator would take a past rush on all hosts for a fault of this one.
+/// The margin allows for nodes that read and report at different moments.
+const STARVED_ENDS_AFTER: usize = PRESSURE_WINDOW - 3;
 
 #[derive(Debug, Default)]
 pub(super) struct CpuMeter {
@@ -26,6 +31,7 @@ pub(super) struct CpuMeter {
     used: VecDeque<u64>,
     throttled: Lasted,
     starved: Lasted,
+    readings_since_starved: usize,
 }
 
 impl CpuMeter {
@@ -50,6 +56,13 @@ impl CpuMeter {
         self.throttled.record(exhausted >= DELAYED_MIN, elapsed);
         let is_starved = used < STARVED_BELOW && waiting >= DELAYED_MIN.max(STARVED_FACTOR * used);
         self.starved.record(is_starved, elapsed);
+        if is_starved {
+            self.readings_since_starved = 0;
+        } else if self.readings_since_starved + 1 < STARVED_ENDS_AFTER {
+            self.readings_since_starved += 1;
+        } else {
+            self.starved = Lasted::default();
+        }
         push(&mut self.used, used);
         let idle_us = now.host_idle_us.saturating_sub(before.host_idle_us);
         push(&mut self.host_idle, rate(idle_us));

@@ -144,7 +144,15 @@ fn a_shortage_fades_before_its_host_counts_as_idle() {
         let cpu = cpu_after(shortage.chain(std::iter::repeat_n([40, 0, 0, 1_900], calm)));
         (cpu.starved_for_us / 1_000_000, cpu.host_idle)
     };
-    assert_eq!([0, 9, 20].map(after), [(20, 0), (11, 0), (0, 1_900)]);
+    let expected = [(20, 0), (14, 0), (0, 0), (0, 0), (0, 1_900), (0, 1_900)];
+    assert_eq!([0, 6, 7, 9, 10, 20].map(after), expected);
+}
+
+#[test]
+fn starvation_adds_up_across_short_lulls() {
+    let (starved, calm) = ([[40, 960, 0, 0]; 8], [[40, 0, 0, 1_900]; 4]);
+    let cpu = cpu_after([&starved[..], &calm, &starved, &calm].concat());
+    assert_eq!((cpu.starved_for_us / 1_000_000, cpu.host_idle), (8, 0));
 }
 
 /// Feeds seconds of 100 segments, with these retransmissions and duplicates. Returns for how many
