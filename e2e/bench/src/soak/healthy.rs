@@ -8,7 +8,7 @@ use standby_e2e::error::{Error, Result};
 use standby_e2e::healthy::usage::{Resource, Usage};
 use standby_e2e::plugin::Plugin;
 use standby_e2e::progress::Progress;
-use standby_e2e::{healthy, operator};
+use standby_e2e::{healthy, images, operator, paths};
 
 use super::Options;
 use crate::chart::{Panel, line_plot};
@@ -17,12 +17,17 @@ use crate::{profile, save};
 /// For this long after a CRD is installed, the API server's admission may not know its kind, and refuses
 /// the objects that a cluster owns.
 const DISCOVERY_REFRESH: Duration = Duration::from_secs(30);
+/// The operator's CPU request, which is all that the hosts have left. They share the machine's CPUs with
+/// each other and with the clients, so a pod gets less than a third of its request while all are busy.
+/// With the chart's default, the leader can then wait for a CPU past the deadline of its lease.
+const OPERATOR_CPU: &str = "--set=resources.requests.cpu=125m";
 
 /// Runs the healthy soak, with the images of the e2e tests if `fast` is set.
 pub async fn run(options: &Options, fast: bool, figure: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let cluster = Cluster::attach_or_up(options.number, &progress).await?;
     operator::install(&cluster, 2, profile(fast), &progress).await?;
+    operator::deploy_with(&cluster, &paths::chart(), images::TAG, 2, &[OPERATOR_CPU]).await?;
     tokio::time::sleep(DISCOVERY_REFRESH).await;
     let plugin = Plugin::built_with(&cluster, profile(fast))?;
     let namespace = cluster.api.namespace("soak-healthy").await?;
