@@ -28,6 +28,9 @@ use crate::manual::client_example;
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 const VALUE_BYTES: usize = 8 << 10;
 const LIVE_KEYS: u64 = 1_000;
+/// The pause between two writes of each kind to the API server. These cost its process and their client
+/// far more CPU than the store, and a machine without idle CPU starves the relay, which rightly alerts.
+const API_PAUSE: Duration = Duration::from_millis(250);
 /// How often a short-lived client connects.
 const VISIT_INTERVAL: Duration = Duration::from_millis(500);
 const LEASE_SECONDS: i64 = 5;
@@ -86,11 +89,13 @@ impl EtcdLoad {
     /// Returns only if a client has failed for good.
     pub(super) async fn run(&mut self) -> Result<()> {
         let [cached, direct] = &self.histories;
+        let config_maps = self.api.objects::<ConfigMap>("default");
+        let secrets = self.api.objects::<Secret>("default");
         let ended = tokio::select! {
             result = &mut self.clients => format!("{result:?}"),
             status = self.api_server.wait() => format!("kube-apiserver: {status:?}"),
-            () = cached.record::<ConfigMap>(self.api.objects("default")) => String::new(),
-            () = direct.record::<Secret>(self.api.objects("default")) => String::new(),
+            () = cached.record_with_pause(config_maps, API_PAUSE) => String::new(),
+            () = direct.record_with_pause(secrets, API_PAUSE) => String::new(),
         };
         Err(Error::Unexpected(format!("a client has ended: {ended}")))
     }

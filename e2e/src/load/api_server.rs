@@ -138,13 +138,18 @@ impl Object for Secret {}
 impl History {
     /// Writes and watches objects until the future is dropped.
     pub async fn record<K: Object>(&self, api: Api<K>) {
-        tokio::join!(self.write(&api), self.inform(&api));
+        self.record_with_pause(api, PINNED_PAUSE).await;
     }
 
-    async fn write<K: Object>(&self, api: &Api<K>) {
+    /// Like [`Self::record`], with `pause` between two writes.
+    pub async fn record_with_pause<K: Object>(&self, api: Api<K>, pause: Duration) {
+        tokio::join!(self.write(&api, pause), self.inform(&api));
+    }
+
+    async fn write<K: Object>(&self, api: &Api<K>, pause: Duration) {
         let params = PatchParams::apply("e2e");
         for number in 0_usize.. {
-            sleep(PINNED_PAUSE).await;
+            sleep(pause).await;
             // The informer would get no event for a write that precedes its first list.
             if *self.lists.borrow() == 0 {
                 continue;
