@@ -1,12 +1,12 @@
 //! The soak's etcd clients: a kube-apiserver, and keys, leases, watches and connections that come and
-//! go. All use the relay of one host.
+//! go. They are spread over the hosts, so that every relay has clients.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, ResponseHeader, WatchOptions};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, SelectAll, select_all};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use rand::RngCore;
 use standby_workload::Target;
@@ -40,7 +40,7 @@ const LEASES_EXPIRED: Duration = Duration::from_secs(20);
 type SharedTally = Arc<Mutex<Tally>>;
 
 pub(super) struct EtcdLoad {
-    clients: BoxFuture<'static, Result<()>>,
+    clients: SelectAll<BoxFuture<'static, Result<()>>>,
     tally: SharedTally,
     api_server: Child,
     api: Kubernetes,
@@ -52,23 +52,23 @@ pub(super) struct EtcdLoad {
 
 impl EtcdLoad {
     pub(super) async fn start(db: &Database<'_>) -> Result<Self> {
-        let host = db.cluster.layout.node_name(HOSTS[0]);
-        let application = Application::new(db).await?.on_host(&host);
+        let [first, second, third] = HOSTS.map(|host| db.cluster.layout.node_name(host));
+        let application = Application::new(db).await?.on_host(&first);
         let storage = client_example("kube-apiserver", application.directory())?;
         let api_server = start_api_server(db.cluster, &application, &storage)?;
         let api = connect(db.cluster, &application).await?;
         let target = db.target_of("relay").await?;
         let tally = SharedTally::default();
-        let shared = Arc::clone(&tally);
-        let clients = spawn_in(format!("/run/netns/{host}"), async move || {
-            let client = target.long_timeout_client().await?;
-            tokio::join!(
-                repeat(WRITE_INTERVAL, &shared, |number| write(&client, number)),
-                repeat(VISIT_INTERVAL, &shared, |number| visit(&target, number)),
-                watch(&client),
-            );
-            Ok(())
-        });
+        let spawn = |host: &str, role: Role| {
+            let (target, tally) = (target.clone(), Arc::clone(&tally));
+            let work = async move || role.play(&target, &tally).await;
+            spawn_in(format!("/run/netns/{host}"), work)
+        };
+        let clients = select_all([
+            spawn(&first, Role::Visitors),
+            spawn(&second, Role::Writer),
+            spawn(&third, Role::Watcher),
+        ]);
         Ok(Self {
             clients,
             tally,
@@ -92,7 +92,7 @@ impl EtcdLoad {
         let config_maps = self.api.objects::<ConfigMap>("default");
         let secrets = self.api.objects::<Secret>("default");
         let ended = tokio::select! {
-            result = &mut self.clients => format!("{result:?}"),
+            (result, ..) = &mut self.clients => format!("{result:?}"),
             status = self.api_server.wait() => format!("kube-apiserver: {status:?}"),
             () = cached.record_with_pause(config_maps, API_PAUSE) => String::new(),
             () = direct.record_with_pause(secrets, API_PAUSE) => String::new(),
@@ -113,6 +113,29 @@ impl EtcdLoad {
             succeeded: succeeded.len() as u64,
             failed: failed.len() as u64,
         })
+    }
+}
+
+/// What the clients of one host do.
+#[derive(Clone, Copy)]
+enum Role {
+    Visitors,
+    Writer,
+    Watcher,
+}
+
+impl Role {
+    /// Returns only if the client cannot connect.
+    async fn play(self, target: &Target, tally: &SharedTally) -> Result<()> {
+        match self {
+            Self::Visitors => repeat(VISIT_INTERVAL, tally, |number| visit(target, number)).await,
+            Self::Writer => {
+                let client = target.long_timeout_client().await?;
+                repeat(WRITE_INTERVAL, tally, |number| write(&client, number)).await;
+            }
+            Self::Watcher => watch(&target.long_timeout_client().await?).await,
+        }
+        Ok(())
     }
 }
 
