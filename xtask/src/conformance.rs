@@ -16,7 +16,7 @@ const WITHOUT_BUILD: [&str; 5] = ["--node", "--stock", "--list", "--help", "-h"]
 pub enum Suite {
     /// The tests of etcd 3.7.3, Kubernetes, Cilium and Vitess: [--json FILE] [--only TEXTS].
     Etcd(Forwarded),
-    /// The suites of ZEO 6.2 and ZODB 6.4: [--json FILE] [--encoding E] [--group G] [--test TEXT].
+    /// The suites of ZEO 6.3 and ZODB 6.5: [--json FILE] [--encoding E] [--group G] [--test TEXT].
     Zeo(Forwarded),
 }
 

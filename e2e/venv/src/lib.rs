@@ -47,15 +47,15 @@ impl Venv {
         Self::get_in(&cache_directory().join("venvs"), python, name, requirements)
     }
 
-    /// The environment with ZEO 6.2, ZODB 6.4, msgpack and the dependencies of their test suites.
+    /// The environment with ZEO 6.3, ZODB 6.5, msgpack and the dependencies of their test suites.
     pub fn zeo() -> io::Result<Self> {
-        Self::get("zeo-6.2", include_str!("../requirements/zeo-6.2.txt"))
+        Self::get("zeo-6.3", include_str!("../requirements/zeo-6.3.txt"))
     }
 
     /// [`Venv::zeo`] with `RelStorage` and its driver for `PostgreSQL`.
     pub fn relstorage() -> io::Result<Self> {
         let requirements = concat!(
-            include_str!("../requirements/zeo-6.2.txt"),
+            include_str!("../requirements/zeo-6.3.txt"),
             include_str!("../requirements/relstorage.txt")
         );
         Self::get_with(&python_for_relstorage()?, "relstorage", requirements)
@@ -64,7 +64,7 @@ impl Venv {
     /// [`Venv::relstorage`] with uvloop, which ZEO's client then uses as its event loop.
     pub fn relstorage_with_uvloop() -> io::Result<Self> {
         let requirements = concat!(
-            include_str!("../requirements/zeo-6.2.txt"),
+            include_str!("../requirements/zeo-6.3.txt"),
             include_str!("../requirements/relstorage.txt"),
             include_str!("../requirements/uvloop.txt")
         );

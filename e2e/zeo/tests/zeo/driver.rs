@@ -13,7 +13,7 @@ use standby_venv::Venv;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 
-use crate::support::{node_binary, python, share_cpus, zeo_6_2};
+use crate::support::{node_binary, python, share_cpus, zeo_6_3};
 
 const TIMEOUT: Duration = Duration::from_mins(10);
 /// A node closes a control session that stays silent for 15 s.
@@ -51,7 +51,7 @@ impl<'a> Scenario<'a> {
     }
 
     pub fn run(&self) {
-        self.run_with(&zeo_6_2());
+        self.run_with(&zeo_6_3());
     }
 
     /// Runs the scenario with the ZEO client that `venv` has.

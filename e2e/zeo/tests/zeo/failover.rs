@@ -3,7 +3,7 @@
 use standby_venv::Venv;
 
 use crate::driver::Scenario;
-use crate::support::{zeo_5_2, zeo_5_4, zeo_6_2};
+use crate::support::{zeo_5_2, zeo_5_4, zeo_6_3};
 
 fn fails_over(client: &Venv) {
     Scenario::new("failover.client_fails_over", 3).run_with(client);
@@ -20,6 +20,6 @@ fn client_5_4_fails_over() {
 }
 
 #[test]
-fn client_6_2_fails_over() {
-    fails_over(&zeo_6_2());
+fn client_6_3_fails_over() {
+    fails_over(&zeo_6_3());
 }

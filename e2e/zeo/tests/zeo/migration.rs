@@ -2,7 +2,7 @@
 
 use standby_venv::Venv;
 
-use crate::support::{node_binary, python, run, share_cpus, zeo_6_2};
+use crate::support::{node_binary, python, run, share_cpus, zeo_6_3};
 
 /// `MIGRATION_NODE` names another binary, such as a release build for a measurement.
 fn cases(venv: &Venv, cases: &[&str]) {
@@ -25,13 +25,13 @@ fn other_storages() -> Venv {
 
 #[test]
 fn an_import_follows_commits_but_not_aborts() {
-    cases(&zeo_6_2(), &["follow.commits_but_not_aborts"]);
+    cases(&zeo_6_3(), &["follow.commits_but_not_aborts"]);
 }
 
 #[test]
 fn a_pack_or_another_writer_stops_an_import_that_follows() {
     cases(
-        &zeo_6_2(),
+        &zeo_6_3(),
         &[
             "follow.changed_source",
             "follow.changed_target",
@@ -43,26 +43,26 @@ fn a_pack_or_another_writer_stops_an_import_that_follows() {
 #[test]
 fn an_export_appends_everything_or_nothing() {
     cases(
-        &zeo_6_2(),
+        &zeo_6_3(),
         &["append.continues_the_file", "append.refusals"],
     );
 }
 
 #[test]
 fn a_torn_ending_is_left_out_on_request() {
-    cases(&zeo_6_2(), &["sources.torn"]);
+    cases(&zeo_6_3(), &["sources.torn"]);
 }
 
 #[test]
 #[ignore = "a measurement, of the size in MIGRATION_GB; runs with --full"]
 fn a_large_import_ends_soon_after_the_last_commit() {
-    cases(&zeo_6_2(), &["follow.large"]);
+    cases(&zeo_6_3(), &["follow.large"]);
 }
 
 #[test]
 #[ignore = "waits between backups; runs with --full"]
 fn repozo_backups_are_imported() {
-    cases(&zeo_6_2(), &["sources.repozo"]);
+    cases(&zeo_6_3(), &["sources.repozo"]);
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn a_live_relstorage_moves_in() {
 #[test]
 #[ignore = "installs Python 2.7; runs with --full"]
 fn a_python_2_client_commits_merges_and_undoes() {
-    cases(&zeo_6_2(), &["clients.python_2"]);
+    cases(&zeo_6_3(), &["clients.python_2"]);
 }
 
 #[test]
 #[ignore = "merges for 20 s; runs with --full"]
 fn a_long_merge_commits_beside_an_editor() {
-    cases(&zeo_6_2(), &["clients.long_merge"]);
+    cases(&zeo_6_3(), &["clients.long_merge"]);
 }

@@ -32,8 +32,8 @@ pub fn share_cpus() -> RwLockReadGuard<'static, ()> {
 }
 
 /// The environment with the current releases of ZEO and ZODB.
-pub fn zeo_6_2() -> Venv {
-    Venv::zeo().expect("install ZEO 6.2")
+pub fn zeo_6_3() -> Venv {
+    Venv::zeo().expect("install ZEO 6.3")
 }
 
 pub fn zeo_5_4() -> Venv {
@@ -60,7 +60,7 @@ pub fn python(venv: &Venv, package: &str) -> Command {
 /// Runs a package that starts standalone nodes by itself.
 pub fn run_with_node(package: &str, arguments: &[&str]) {
     let _cpus = CPUS.write().unwrap_or_else(PoisonError::into_inner);
-    let mut command = python(&zeo_6_2(), package);
+    let mut command = python(&zeo_6_3(), package);
     run(command.arg("--node").arg(node_binary()).args(arguments));
 }
 
