@@ -48,7 +48,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - name: Install kind
         run: |
@@ -79,7 +79,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v7
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
       - run: shellcheck .github/scripts/*.sh
       - run: go run github.com/rhysd/actionlint/cmd/actionlint@v1.7.12

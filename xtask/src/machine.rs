@@ -72,7 +72,7 @@ const FULL_TIER_PACKAGES: &[(&str, &str)] = &[
 ];
 
 /// The oldest Go that builds Kubernetes.
-const GO_MIN: (u32, u32) = (1, 26);
+const GO_MIN: (u32, u32) = (1, 27);
 
 /// What a command requires of the machine. Each level includes the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,6 +1,6 @@
 module standby.dev/e2e/cilium
 
-go 1.26.6
+go 1.27.0
 
 // Update with `go get -t` of the tested packages: `go mod tidy` drops the imports of tests.
 require (

@@ -1,6 +1,6 @@
 module standby.dev/e2e/containerd
 
-go 1.26.6
+go 1.27.0
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd

@@ -1,6 +1,6 @@
 module standby.dev/e2e/etcdtests
 
-go 1.26.0
+go 1.27.0
 
 require (
 	go.etcd.io/etcd/etcdutl/v3 v3.7.3

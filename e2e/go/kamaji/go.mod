@@ -1,6 +1,6 @@
 module standby.dev/e2e/kamaji
 
-go 1.26.3
+go 1.27.0
 
 tool github.com/clastix/kamaji
 

@@ -1,6 +1,6 @@
 module standby.dev/e2e/kubestorage
 
-go 1.26.0
+go 1.27.0
 
 // Update with `go get -t` of the two tested packages: `go mod tidy` drops the imports of their tests.
 require k8s.io/apiserver v0.37.1

@@ -1,6 +1,6 @@
 module standby.dev/e2e/localpath
 
-go 1.26.3
+go 1.27.0
 
 tool github.com/rancher/local-path-provisioner
 

@@ -1,6 +1,6 @@
 module standby.dev/e2e/s3
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/versity/versitygw/cmd/versitygw
 

@@ -1,6 +1,6 @@
 module standby.dev/e2e/vitess
 
-go 1.26.8
+go 1.27.0
 
 // Update with `go get -t` of the tested package and `vtctldclient`: `go mod tidy` drops the imports of tests.
 require (

@@ -17,6 +17,7 @@ fn only_files_that_are_known_to_be_released_are_unchanged() {
     for path in ["same/a", "edited/a", "extended/a"] {
         write(path, "old\n");
     }
+    write("same/go.mod", "module same\n\ngo 1.26.0\n");
     git("init --quiet");
     git("add .");
     git("-c user.name=a -c user.email=a@example.org commit --quiet --no-gpg-sign -m release");
@@ -27,6 +28,7 @@ fn only_files_that_are_known_to_be_released_are_unchanged() {
         SURFACE,
         &format!("# 14e06c0\n# {}\n# Text\n", git("rev-parse HEAD")),
     );
+    write("same/go.mod", "module same\n\ngo 1.27.0\n");
     write("edited/a", "new\n");
     write("extended/b", "");
     assert!(is_same("same"));

@@ -1,4 +1,4 @@
-const GO_MOD: (&str, &str) = ("e2e/go/pause/go.mod", "module pause\n\ngo 1.26\n");
+const GO_MOD: (&str, &str) = ("e2e/go/pause/go.mod", "module pause\n\ngo 1.27\n");
 const GO_SELF_ASSIGNMENT: &str = "package main\n\nfunc f(x int) {\n\tx = x\n}\n";
 
 fn lint(files: &[(&str, &str)]) -> Result<(), String> {
