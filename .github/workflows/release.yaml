@@ -69,7 +69,7 @@ jobs:
           name: arm64
           path: binaries/arm64
       - name: Install Rust
-        run: rustup toolchain install 1.95.0 --profile minimal
+        run: rustup toolchain install 1.100.1 --profile minimal
       - name: Package
         run: |
           directories=(binaries/*)
@@ -137,7 +137,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
       - name: Build the site
         run: |
-          rustup toolchain install 1.95.0 --profile minimal
+          rustup toolchain install 1.100.1 --profile minimal
           cargo xtask manual --to _site
       - uses: actions/upload-pages-artifact@v5
       - uses: actions/deploy-pages@v5

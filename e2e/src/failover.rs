@@ -74,8 +74,7 @@ pub async fn measure(
         gap_began_ms: 0,
         steps: failover
             .as_ref()
-            .map(|one| steps_after(one, at_us))
-            .unwrap_or_default(),
+            .map_or_default(|one| steps_after(one, at_us)),
         from: victim.name_any(),
         to: db.status().await?.primary.unwrap_or_default(),
     };

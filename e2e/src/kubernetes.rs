@@ -32,8 +32,6 @@ pub struct Kubernetes {
 impl Kubernetes {
     /// Creates a client without sending a request.
     pub async fn connect(kubeconfig: PathBuf, programs: &Programs) -> Result<Self> {
-        // Two TLS providers may be linked in, so one must be selected explicitly.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let read = Kubeconfig::read_from(&kubeconfig)?;
         let mut config =
             Config::from_custom_kubeconfig(read, &KubeConfigOptions::default()).await?;

@@ -221,7 +221,7 @@ impl Directory<'_> {
 
 fn server(identity: CertifiedKey, ca: &PemFile, alpn: &[&[u8]]) -> Result<Server, PemError> {
     let verifier = ca.chain_verifier()?;
-    let mut config = ServerConfig::builder()
+    let mut config = standby_interface::tls::server_builder()
         .with_client_cert_verifier(Arc::clone(&verifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
@@ -232,7 +232,7 @@ fn server(identity: CertifiedKey, ca: &PemFile, alpn: &[&[u8]]) -> Result<Server
 }
 
 fn client_config(identity: CertifiedKey, ca: &PemFile) -> Result<ClientConfig, PemError> {
-    Ok(ClientConfig::builder()
+    Ok(standby_interface::tls::client_builder()
         .with_root_certificates(ca.roots()?)
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }

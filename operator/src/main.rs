@@ -61,9 +61,6 @@ fn main() -> anyhow::Result<()> {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         tracing::warn!(%error, "cannot disable transparent huge pages");
     }
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("another TLS provider is already installed"))?;
     let heartbeats = heartbeat_thread::start().context("cannot start the heartbeat thread")?;
     // Handle signals on the heartbeat thread, which outlives each term, so that none is missed
     // between terms.
@@ -71,9 +68,7 @@ fn main() -> anyhow::Result<()> {
     let signals = heartbeats.block_on(async { stop_on_signal(stop.clone()) })?;
     heartbeats.spawn(signals);
     let watermarks = flags.memory_dir.as_deref();
-    let watermarks = watermarks
-        .map(ViewWatermarks::load_from)
-        .unwrap_or_default();
+    let watermarks = watermarks.map_or_default(ViewWatermarks::load_from);
     let resignations = Resignations::default();
     term::run_terms(|| {
         run(

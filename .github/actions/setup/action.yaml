@@ -19,14 +19,14 @@ runs:
         sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /usr/share/swift /opt/hostedtoolcache/CodeQL
         df -h .
     - shell: bash
-      run: rustup toolchain install 1.95.0 --profile minimal --component clippy,rustfmt
+      run: rustup toolchain install 1.100.1 --profile minimal --component clippy,rustfmt
     - uses: Swatinem/rust-cache@v2
       with:
         shared-key: ${{ inputs.cache }}
     - if: inputs.programs == 'true'
       uses: actions/setup-go@v7
       with:
-        go-version: "1.26"
+        go-version: "1.27"
         cache: false
     - if: inputs.programs == 'true'
       uses: mamba-org/setup-micromamba@v3

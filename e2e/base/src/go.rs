@@ -43,11 +43,7 @@ impl Module {
             hash.update(text.as_bytes());
             hash.update([0]);
         }
-        let name = format!(
-            "{}-{}",
-            self.directory,
-            &format!("{:x}", hash.finalize())[..16]
-        );
+        let name = format!("{}-{}", self.directory, &hex::encode(hash.finalize())[..16]);
         Ok(cache_directory().join("bin").join(name))
     }
 

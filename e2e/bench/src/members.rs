@@ -31,8 +31,6 @@ pub(crate) struct Members {
 
 impl Members {
     pub async fn start(layout: Layout, progress: &Progress) -> Result<Self> {
-        // Two TLS providers may be linked in, so one must be selected explicitly.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let programs = programs::build_etcd(progress)?;
         network::create(layout).await?;
         let failed = |error| Error::Unexpected(format!("cannot issue a certificate: {error:#}"));

@@ -128,7 +128,7 @@ impl GroupMeter {
         let [user, system] =
             [0, 1].map(|at| duration(now.ticks[at].saturating_sub(self.ticks[at])));
         let threads = now.threads.into_iter().map(|(id, stat)| {
-            let before = self.threads.get(&id).map(cpu_time).unwrap_or_default();
+            let before = self.threads.get(&id).map_or_default(cpu_time);
             (cpu_time(&stat).saturating_sub(before), stat.comm)
         });
         let before = |id| self.times.get(id).copied().unwrap_or_default();

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use rand::RngCore as _;
+use rand::Rng as _;
 use serde::Serialize;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::paths::cache_directory;

@@ -127,7 +127,7 @@ fn exhaustive(attributes: &[Attribute], members: usize) -> Option<String> {
 
 fn implementation(prefix: &str, block: &syn::ItemImpl) -> Vec<Item> {
     let owner = text(&block.self_ty);
-    if let Some((_, name, _)) = &block.trait_ {
+    if let Some((name, _)) = &block.trait_ {
         return vec![Item::new(format!("{prefix}<{owner} as {}>", text(name)))];
     }
     let member = |name| Item::new(format!("{prefix}{owner}::{name}"));
@@ -154,10 +154,21 @@ fn constant(ty: &syn::Type, value: &syn::Expr) -> String {
     }
 }
 
+/// The type that a method takes as `self`.
+fn receiver_type(kind: &syn::ReceiverKind) -> String {
+    match kind {
+        syn::ReceiverKind::Reference(_, lifetime, mutability) => {
+            text(&quote::quote!(&#lifetime #mutability Self))
+        }
+        syn::ReceiverKind::Typed(_, ty) => text(ty),
+        _ => "Self".to_owned(),
+    }
+}
+
 /// A signature without parameter names, which callers do not depend on.
 fn signature(signature: &Signature) -> String {
     let inputs = signature.inputs.iter().map(|input| match input {
-        syn::FnArg::Receiver(receiver) => text(&receiver.ty),
+        syn::FnArg::Receiver(receiver) => receiver_type(&receiver.kind),
         syn::FnArg::Typed(parameter) => text(&parameter.ty),
     });
     let inputs = inputs.collect::<Vec<_>>().join(", ");

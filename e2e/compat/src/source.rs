@@ -101,8 +101,7 @@ pub fn arguments(attributes: &[Attribute], name: &str) -> Vec<Meta> {
 /// The last path segment of an attribute argument.
 pub fn key(argument: &Meta) -> String {
     let last = argument.path().segments.last();
-    last.map(|segment| segment.ident.to_string())
-        .unwrap_or_default()
+    last.map_or_default(|segment| segment.ident.to_string())
 }
 
 /// Whether `#[name(argument)]` or `#[name(argument = ...)]` is present.

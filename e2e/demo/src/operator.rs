@@ -76,8 +76,6 @@ impl Operator {
         let kubelet = Kubelet::new(&cluster, interface, binary)?;
         let identity = kubelet.certificates.for_node(OPERATOR_IDENTITY)?;
         let read = |name| std::fs::read(identity.join(name));
-        // Fails only if a provider has been selected already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let tls = OperatorTls::new(read("tls.crt")?, read("tls.key")?, read("ca.crt")?);
         Ok(Self {
             config: StreamConfig {

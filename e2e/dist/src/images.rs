@@ -153,7 +153,7 @@ pub fn pack_as_root(binary: &Path, path: &str, reference: &str, archive: &Path) 
 /// Writes an image as an archive in the OCI layout, which `docker load` also reads.
 fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let layer = layer(image)?;
-    let layer_digest = format!("{:x}", Sha256::digest(&layer));
+    let layer_digest = hex::encode(Sha256::digest(&layer));
     let config = json!({
         "architecture": architecture(image.binary)?,
         "os": "linux",
@@ -263,18 +263,18 @@ pub(crate) fn append<W: Write>(
 }
 
 fn blob_path(bytes: &[u8]) -> String {
-    format!("blobs/sha256/{:x}", Sha256::digest(bytes))
+    format!("blobs/sha256/{}", hex::encode(Sha256::digest(bytes)))
 }
 
 fn described(media_type: &str, bytes: &[u8]) -> Value {
     json!({
         "mediaType": media_type,
-        "digest": format!("sha256:{:x}", Sha256::digest(bytes)),
+        "digest": format!("sha256:{}", hex::encode(Sha256::digest(bytes))),
         "size": bytes.len(),
     })
 }
 
 fn digest_of_file(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).map_err(Error::file("read", path))?;
-    Ok(format!("{:x}", Sha256::digest(bytes))[..16].to_owned())
+    Ok(hex::encode(Sha256::digest(bytes))[..16].to_owned())
 }

@@ -134,7 +134,7 @@ fn write_checksums(out: &Path, files: &[PathBuf]) -> Result<PathBuf> {
 
 pub(crate) fn sha256(file: &Path) -> Result<String> {
     let bytes = std::fs::read(file).map_err(Error::file("read", file))?;
-    Ok(format!("{:x}", Sha256::digest(bytes)))
+    Ok(hex::encode(Sha256::digest(bytes)))
 }
 
 fn write_file(path: PathBuf, contents: impl AsRef<[u8]>) -> Result<PathBuf> {

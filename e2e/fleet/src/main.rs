@@ -13,9 +13,6 @@ const COMMANDS_QUEUED_MAX: usize = 64;
 // A single thread bounds the fleet's CPU usage and leaves the rest to the operator.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    rustls::crypto::ring::default_provider()
-        .install_default()
-        .map_err(|_| anyhow::anyhow!("a TLS provider is already installed"))?;
     let (send, mut commands) = mpsc::channel(COMMANDS_QUEUED_MAX);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines().map_while(Result::ok) {

@@ -124,10 +124,7 @@ impl ControlPlane {
         let response = accounts
             .create_token_request(account, &PostParams::default(), &request)
             .await?;
-        let token = response
-            .status
-            .map(|status| status.token)
-            .unwrap_or_default();
+        let token = response.status.map_or_default(|status| status.token);
         let document = json!({
             "apiVersion": "v1",
             "kind": "Config",

@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use nfq::{Message, Queue, Verdict};
-use rand::Rng;
+use rand::RngExt;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::guard::FaultGuard;

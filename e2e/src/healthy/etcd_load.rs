@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, ResponseHeader, WatchOptions};
 use futures::future::{BoxFuture, SelectAll, select_all};
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use rand::RngCore;
+use rand::Rng;
 use standby_workload::Target;
 use tokio::process::Child;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
@@ -147,7 +147,7 @@ async fn repeat<F: Future<Output = Result<()>>>(
 ) {
     let mut ticks = interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         ticks.tick().await;
         let outcome = timeout(RECORD_TIMEOUT, Box::pin(request(number))).await;
         let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);

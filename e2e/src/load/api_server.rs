@@ -148,7 +148,7 @@ impl History {
 
     async fn write<K: Object>(&self, api: &Api<K>, pause: Duration) {
         let params = PatchParams::apply("e2e");
-        for number in 0_usize.. {
+        for number in 0_usize..=usize::MAX {
             sleep(pause).await;
             // The informer would get no event for a write that precedes its first list.
             if *self.lists.borrow() == 0 {

@@ -36,7 +36,6 @@ struct Example {
 impl Example {
     async fn prepare(heading: &str, file: &str) -> Result<Self> {
         let cpus = CPUS.lock().await;
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let directory = TempDir::new()?;
         let certificates = Certificates::make()?;
         let server = certificates.for_node("localhost")?;

@@ -114,8 +114,6 @@ pub struct Workload {
 impl Workload {
     /// Opens the watch, then starts the writers.
     pub async fn start(plan: Plan) -> Result<Self> {
-        // Two TLS providers may be linked in, so one must be selected explicitly.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let history = Arc::new(history::Shared::default());
         let (stop_writers, writers_stop) = signal::channel(false);
         let (stop_watch, watch_stop) = signal::channel(false);

@@ -33,7 +33,7 @@ pub(crate) struct Trace {
 #[derive(Default)]
 struct Notes {
     user: Option<Arc<[u8]>>,
-    key: Option<SmallVec<[u8; 64]>>,
+    key: Option<SmallVec<u8, 64>>,
     range_end: Vec<u8>,
     answer: Answer,
     /// The sizes of the messages, while `top` runs.
@@ -69,7 +69,7 @@ impl Trace {
 
     pub(crate) fn note_range(&self, key: &[u8], range_end: &[u8]) {
         let mut notes = self.notes.lock();
-        notes.key = Some(SmallVec::from_slice(shorten(key)));
+        notes.key = Some(SmallVec::from(shorten(key)));
         notes.range_end = shorten(range_end).to_vec();
     }
 

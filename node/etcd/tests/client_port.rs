@@ -17,7 +17,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rcgen::{CertifiedKey, generate_simple_self_signed};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::{RootCertStore, ServerConfig};
 use standby_etcd::pb::etcdserverpb::alarm_request::AlarmAction;
 use standby_etcd::pb::etcdserverpb::kv_client::KvClient;
 use standby_etcd::pb::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -150,7 +150,7 @@ fn certificate() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     let CertifiedKey { cert, signing_key } =
         generate_simple_self_signed(["localhost".to_owned(), RELAY.to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(signing_key.serialize_der());
-    let mut config = ServerConfig::builder()
+    let mut config = standby_interface::tls::server_builder()
         .with_no_client_auth()
         .with_single_cert(vec![cert.der().clone()], key.into())
         .unwrap();
@@ -176,7 +176,7 @@ async fn tls_to(
 ) -> std::io::Result<tokio_rustls::client::TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.clone()).unwrap();
-    let mut config = ClientConfig::builder()
+    let mut config = standby_interface::tls::client_builder()
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.to_vec()];
@@ -188,7 +188,6 @@ async fn tls_to(
 
 #[tokio::test]
 async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let server = LocalServer::start().await;
     let (first, config) = certificate();
     let current = Arc::new(Mutex::new(config));

@@ -179,7 +179,7 @@ impl Reservation {
         let shared = &self.budget.shared;
         let more = self.budget.charge(bytes).saturating_sub(self.charged);
         let fits = |total: u64| Some(total + more).filter(|sum| more == 0 || *sum <= ceiling);
-        if shared.charged.fetch_update(SeqCst, SeqCst, fits).is_err() {
+        if shared.charged.try_update(SeqCst, SeqCst, fits).is_err() {
             return false;
         }
         shared.reserved.fetch_add(bytes - self.bytes, SeqCst);

@@ -15,7 +15,7 @@ mod version_1;
 pub use lenient::{LenientLeaf, readable};
 pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};
-pub use provider::provider;
+pub use provider::{client_builder, provider, ring_provider, server_builder};
 pub use remedy::{handshake_remedy, log_failed_handshake};
 pub use trust::{Guarded, Trust};
 pub use verifier::{CONTROL_IDENTITIES, ClientVerifier, NODE_IDENTITY};

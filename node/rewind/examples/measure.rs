@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use etcd_client::{Client, Txn, TxnOp};
-use rand::Rng as _;
+use rand::RngExt as _;
 use standby_rewind::etcd::{Direction, Etcd, Keys, Request, Source};
 use standby_rewind::{Display, Primary, Socket};
 use standby_testkit::{LoopbackCluster, peak_mib};

@@ -27,7 +27,6 @@ pub enum Command {
 
 impl Command {
     /// Runs the command and reports its outcome.
-    #[must_use]
     pub fn run(self) -> ExitCode {
         match self {
             Self::Archive(options) => report(archiver::run(options), None),

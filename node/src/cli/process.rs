@@ -9,8 +9,8 @@ pub(super) fn prepare() {
     abort_on_panic();
     disable_huge_pages();
     raise_file_limit();
-    // This fails only if a provider is installed already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    // reqwest selects no provider by itself. This fails only if one is installed already.
+    let _ = standby_interface::tls::ring_provider().install_default();
 }
 
 /// Aborts the process when any thread panics, so that a partly working node cannot appear healthy.

@@ -37,7 +37,6 @@ pub struct Flags {
 
 impl Flags {
     /// Runs the relay until it receives a termination signal.
-    #[must_use]
     pub fn run(&self) -> ExitCode {
         match self.relay() {
             Ok(()) => ExitCode::SUCCESS,

@@ -133,7 +133,6 @@ pub struct Database {
 
 impl Command {
     /// Runs the command and prints its outcome.
-    #[must_use]
     pub fn run(&self) -> ExitCode {
         let result = match self {
             Self::Import {

@@ -80,7 +80,7 @@ fn subscriber(info: SubscriberInfo) -> v1::FeedSubscriber {
     v1::FeedSubscriber {
         name: info.name,
         certificate_expires_unix: info.site.as_ref().map_or(0, |site| site.expires_unix),
-        site: info.site.map(|site| site.name).unwrap_or_default(),
+        site: info.site.map_or_default(|site| site.name),
         commit_index: info.commit.0,
         lag_bytes: info.lag_bytes,
         in_snapshot: info.in_snapshot,
@@ -105,7 +105,7 @@ fn subscription(current: Subscription, shared: &Shared) -> v1::Subscription {
     };
     v1::Subscription {
         state: state.into(),
-        source: current.source.map(|source| source.name).unwrap_or_default(),
+        source: current.source.map_or_default(|source| source.name),
         lag_ms: current.lag.as_millis(),
         lag_unknown: current.lag_unknown,
         lag_bytes: current.lag_bytes,

@@ -38,7 +38,7 @@ impl Session {
             status.view.as_ref().map(|view| view.epoch) == Some(*epoch)
         };
         let request = request.filter(is_current);
-        request.map(|(_, name)| name).unwrap_or_default()
+        request.map_or_default(|(_, name)| name)
     }
 
     /// Builds a report. `answers` is the sequence number of the command being answered, or 0.
@@ -76,7 +76,7 @@ impl Session {
             }),
             sync_latency: status.sync_latency.map(Into::into),
             pressure: self.pressure(),
-            doubt: refusal.map(ToString::to_string).unwrap_or_default(),
+            doubt: refusal.map_or_default(ToString::to_string),
             disk_total_bytes: number(&self.shared.disk.total_bytes),
             disk_free_bytes: number(&self.shared.disk.free_bytes),
             disk_full: self.shared.disk.is_full.load(Ordering::Relaxed),

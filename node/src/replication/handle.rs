@@ -213,7 +213,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         let (peers, client_url) = self.addresses.borrow().clone();
         let primary = self.role.borrow().primary.clone();
         let view = self.view.borrow().clone();
-        let standbys = view.map(|view| view.synchronous).unwrap_or_default();
+        let standbys = view.map_or_default(|view| view.synchronous);
         let mut members: Vec<_> = peers
             .into_iter()
             .map(|peer| {

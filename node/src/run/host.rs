@@ -68,16 +68,16 @@ impl Host for NodeHost {
 
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {
         let tls = self.client_tls.as_ref();
-        tls.map(|tls| tls.identify(chain)).unwrap_or_default()
+        tls.map_or_default(|tls| tls.identify(chain))
     }
 
     fn client_trust(&self) -> Trust {
         let tls = self.client_tls.as_ref();
-        tls.map(ClientPortTls::trust).unwrap_or_default()
+        tls.map_or_default(ClientPortTls::trust)
     }
 
     fn site_secrets(&self) -> SiteSecrets {
-        self.tls.as_ref().map(Tls::site_secrets).unwrap_or_default()
+        self.tls.as_ref().map_or_default(Tls::site_secrets)
     }
 
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a> {

@@ -202,7 +202,7 @@ impl Settings {
     }
 
     fn provider(&self) -> CryptoProvider {
-        let mut provider = rustls::crypto::ring::default_provider();
+        let mut provider = standby_interface::tls::ring_provider();
         if let Some(chosen) = &self.options.cipher_suites {
             let suites = &mut provider.cipher_suites;
             suites.retain(|suite| suite.tls13().is_some() || chosen.contains(suite));

@@ -137,6 +137,7 @@ impl Certificates {
     fn trusting(&self) -> anyhow::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.own.0.as_bytes())?)?;
+        #[expect(deprecated, reason = "ring is the only TLS provider")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         Ok(ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?

@@ -557,10 +557,7 @@ impl LoopbackCluster {
             view: self.view.as_ref().map(Into::into),
             await_nodes: await_nodes.iter().map(Into::into).collect(),
             previous_primary_stopped: stopped,
-            client_url: peers
-                .first()
-                .map(|peer| peer.client_url.clone())
-                .unwrap_or_default(),
+            client_url: peers.first().map_or_default(|peer| peer.client_url.clone()),
             peers,
             level: self.level,
             may_convert: false,

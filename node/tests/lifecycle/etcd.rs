@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{Client, Compare, CompareOp, GetOptions, Txn, TxnOp};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_rewind::etcd::{self as rewind, Direction, Keys, Request};
 use standby_testkit::Interface;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_control::v1::MirrorGoal::{Check, Finish, Follow, Freeze};
 use standby_testkit::{ClusterSpec, LoopbackCluster, Mirror};

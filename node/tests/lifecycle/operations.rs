@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;

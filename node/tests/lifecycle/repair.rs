@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_control::v1::{Report, ScrubConfig, ScrubFinding};
 use standby_testkit::{Interface, LoopbackCluster, NodeProcess};

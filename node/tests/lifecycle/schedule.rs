@@ -13,7 +13,7 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result, bail};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::process::Signal;
 use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_control::v1::{ArchiveReport, BaseBackup};

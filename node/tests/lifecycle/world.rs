@@ -10,7 +10,7 @@ use std::rc::Rc;
 use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::process::Signal;
 use standby_control::v1::ArchiveReport;
 use standby_core::View;

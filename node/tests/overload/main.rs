@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use standby_testkit::overload::{Crowd, Pace, Script};
 use standby_testkit::{Cgroup, ClusterSpec, Interface, LoopbackCluster, peak_mib};
@@ -217,7 +217,7 @@ fn draw(
     let others: Vec<_> = (kinds.iter())
         .filter(|kind| kind.name != lead.name && !(on_follower && kind.writes))
         .collect();
-    let others: Vec<_> = others.choose_multiple(rng, 3).copied().collect();
+    let others: Vec<_> = others.sample(rng, 3).copied().collect();
     for (at, kind) in [lead].into_iter().chain(others).enumerate() {
         let paces = [Pace::Stalled, Pace::Slow, Pace::Greedy];
         let pace = paces[rng.random_range(0..if at == 0 { 2 } else { 3 })];

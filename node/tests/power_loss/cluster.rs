@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_store::engine::FjallEngine;
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, NodeProcess, Polling};
 use tokio::time::{sleep, timeout};

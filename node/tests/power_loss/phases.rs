@@ -1,7 +1,7 @@
 //! Brings a node into each phase of interest, cuts its power there, and checks the recovery.
 
 use anyhow::Result;
-use rand::Rng as _;
+use rand::RngExt as _;
 use standby_testkit::Interface;
 
 use crate::client::Client;

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::client::{Client, Put};
 
@@ -70,7 +70,7 @@ impl Writer {
             TRANSACTION_KEYS
         };
         let mut puts = Vec::new();
-        for &key in self.history.keys().choose_multiple(&mut self.random, count) {
+        for &key in self.history.keys().sample(&mut self.random, count) {
             let value = Value {
                 seed: self.random.random(),
                 bytes: self.random.random_range(bytes.clone()),

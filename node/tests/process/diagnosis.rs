@@ -9,7 +9,7 @@ use etcd_client::{
     Client, Compare, CompareOp, ConnectOptions, DeleteOptions, GetOptions, Permission, Txn, TxnOp,
     WatchOptions,
 };
-use rand::Rng as _;
+use rand::RngExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use standby_diagnosis::client::{Error, Login, fetch};

@@ -90,7 +90,7 @@ impl Server {
     pub fn new(parts: ServerParts) -> Result<Self, StartError> {
         let log_file = parts.options.log_file.as_deref();
         let log = EventLog::open(log_file).map_err(|source| StartError::LogFile {
-            path: log_file.map(PathBuf::from).unwrap_or_default(),
+            path: log_file.map_or_default(PathBuf::from),
             source,
         })?;
         let schedule = pack::Schedule::new(parts.options.pack_schedule.clone(), Reading::now());

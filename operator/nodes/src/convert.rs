@@ -70,7 +70,7 @@ pub fn report(
         link: report.primary_link.as_ref().map(link),
         stall: report.write_stall.map(stall).transpose()?,
         sync_latency: report.sync_latency.map(Into::into),
-        pressure: report.pressure.map(pressure).unwrap_or_default(),
+        pressure: report.pressure.map_or_default(pressure),
         refusal: report.doubt,
         refuses_view: report.doubts_view,
         log_unconfirmed: report.log_unconfirmed,

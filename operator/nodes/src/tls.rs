@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use k8s_openapi::api::core::v1::Secret;
 use rustls::client::Resumption;
+use rustls::crypto::CryptoProvider;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -86,7 +87,8 @@ impl OperatorTls {
         let chain = CertificateDer::pem_slice_iter(&self.certificate);
         let chain = chain.collect::<Result<Vec<_>, _>>()?;
         let key = PrivateKeyDer::from_pem_slice(&self.key)?;
-        let mut config = ClientConfig::builder()
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
@@ -94,4 +96,10 @@ impl OperatorTls {
         config.resumption = Resumption::disabled();
         Ok(config)
     }
+}
+
+/// The operator's cryptography.
+#[expect(deprecated, reason = "ring is the only TLS provider")]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -291,7 +291,7 @@ impl Candidate {
             metadata: ObjectMeta {
                 name: Some(self.name.clone()),
                 resource_version: current.and_then(|l| l.metadata.resource_version.clone()),
-                ..current.map(|l| l.metadata.clone()).unwrap_or_default()
+                ..current.map_or_default(|l| l.metadata.clone())
             },
             spec: Some(LeaseSpec {
                 holder_identity: Some(holder.to_owned()),

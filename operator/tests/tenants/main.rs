@@ -40,7 +40,6 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_healthy_cluster_fails_over_beside_odd_objects_and_wrong_reports() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let first = setting("TENANTS_FROM", 0);
     for seed in first..first + setting("TENANTS_SEEDS", 1) {
         eprintln!("seed {seed}");

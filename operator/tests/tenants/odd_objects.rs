@@ -1,6 +1,6 @@
 //! Objects that the API server accepts, and that no reasonable user writes.
 
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::{Value, json};

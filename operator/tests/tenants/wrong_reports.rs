@@ -10,7 +10,7 @@ use prost_reflect::{
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_control::v1;
 
 /// A node repeats a lie for this many reports of all nodes, so that the operator acts on it.

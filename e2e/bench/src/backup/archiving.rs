@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use rand::RngCore as _;
+use rand::Rng as _;
 use serde::Serialize;
 use standby_testkit::{Archiver, LoopbackCluster};
 

@@ -231,7 +231,7 @@ async fn cached(
 ) -> Result<PathBuf> {
     let parent = cache_directory().join("prebuilt");
     let list = packages.join(", ");
-    let directory = parent.join(&format!("{:x}", Sha256::digest(&list))[..16]);
+    let directory = parent.join(&hex::encode(Sha256::digest(&list))[..16]);
     std::fs::create_dir_all(&parent).map_err(Error::file("create", &parent))?;
     // Another clone may be downloading the same packages.
     let lock = directory.with_extension("lock");

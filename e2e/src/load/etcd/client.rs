@@ -9,7 +9,7 @@ use std::time::Duration;
 use etcd_client::{
     Client, Compare, CompareOp, ConnectOptions, GetOptions, GetResponse, ResponseHeader, Txn, TxnOp,
 };
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::{Semaphore, watch as signal};
 use tokio::task::JoinSet;
 use tokio::time::{interval, sleep};

@@ -118,8 +118,6 @@ impl CheckedLoad {
         nodes: Nodes,
         lookup: JoinSet<()>,
     ) -> Result<Self> {
-        // Two TLS providers may be linked in, so one must be selected explicitly.
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let recorder = Arc::new(Recorder::new());
         // The checker's model starts from an empty store and needs a read that confirms it.
         read_all_keys(&service, &recorder).await?;

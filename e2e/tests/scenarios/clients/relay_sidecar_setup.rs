@@ -33,7 +33,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let mut pod = labeled_pod(namespace, host)?;
     pod["metadata"]["labels"][LABEL_RELAY_FOR] = "Db".into();
     let refusal = api.apply_text(&pod.to_string()).await.err();
-    let refusal = refusal.map(|error| error.to_string()).unwrap_or_default();
+    let refusal = refusal.map_or_default(|error| error.to_string());
     ensure(
         refusal.contains("must be CLUSTER or CLUSTER.NAMESPACE"),
         || format!("a mistyped label gave {refusal:?}"),

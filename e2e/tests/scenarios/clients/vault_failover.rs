@@ -141,6 +141,9 @@ impl Server {
             .stdin(Stdio::null())
             .stdout(Stdio::null());
         let log = file.with_extension("log");
+        // reqwest selects no provider by itself. This fails only if one is installed already.
+        #[expect(deprecated, reason = "ring is the only TLS provider")]
+        let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::builder().no_proxy();
         Ok(Self {
             process: spawn_logged(&mut command, &log)?,
@@ -205,7 +208,7 @@ struct Writer {
 impl Writer {
     /// Runs until it is dropped.
     async fn write(&self, server: &Server) {
-        for number in 0_usize.. {
+        for number in 0_usize..=usize::MAX {
             let path = format!("secret/{number}");
             let secret = json!({"number": number});
             match server.post(&path, &secret).await {

@@ -45,7 +45,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             suite.platform.build.mutant = Some(mutant);
             let references = suite.references(&[operation]).await?;
             let failure = suite.run(&references[0].case(interruption)).await.err();
-            let failure = failure.map(|error| error.to_string()).unwrap_or_default();
+            let failure = failure.map_or_default(|error| error.to_string());
             let summary = failure.lines().next().unwrap_or("the run passed");
             eprintln!("       {mutant}: {summary}");
             ensure(summary.contains(finding), || {

@@ -63,7 +63,7 @@ fn is_listed(name: &str) -> bool {
     is_addressable(name) && !is_staged && name != "lost+found"
 }
 
-fn inspect(dir: &Path, entry: &DirEntry) -> walkdir::Result<Option<Found>> {
+fn inspect(dir: &Path, entry: &DirEntry) -> Result<Option<Found>, walkdir::Error> {
     let name = entry.path().strip_prefix(dir).unwrap_or(entry.path());
     let name = name.display().to_string();
     let metadata = entry.metadata()?;

@@ -45,12 +45,12 @@ pub(super) fn without_strays(page: &[u8]) -> Result<String, Invalid> {
         let mut content = || reader.read_text(element.name());
         let mut is_stray = false;
         match element.local_name().as_ref() {
-            name if ROOTS.iter().any(|root| name.starts_with(root.as_bytes())) => is_listing = true,
+            name if ROOTS.iter().any(|root| name.starts_with(root)) => is_listing = true,
             _ if !is_listing => break,
-            b"IsTruncated" => is_truncated = content()?.trim_ascii() == b"true",
-            b"NextContinuationToken" => has_token = !content()?.is_empty(),
-            b"Contents" | b"Blob" => is_stray = has_stray_key(&content()?, "")?,
-            b"CommonPrefixes" | b"BlobPrefix" => is_stray = has_stray_key(&content()?, "/")?,
+            "IsTruncated" => is_truncated = content()?.trim_ascii() == "true",
+            "NextContinuationToken" => has_token = !content()?.is_empty(),
+            "Contents" | "Blob" => is_stray = has_stray_key(&content()?, "")?,
+            "CommonPrefixes" | "BlobPrefix" => is_stray = has_stray_key(&content()?, "/")?,
             _ => {}
         }
         if is_stray {
@@ -68,8 +68,8 @@ pub(super) fn without_strays(page: &[u8]) -> Result<String, Invalid> {
 }
 
 /// Whether the key in an entry is not addressable without its `suffix`.
-fn has_stray_key(entry: &[u8], suffix: &str) -> Result<bool, Invalid> {
-    let mut reader = Reader::from_reader(entry);
+fn has_stray_key(entry: &str, suffix: &str) -> Result<bool, Invalid> {
+    let mut reader = Reader::from_str(entry);
     loop {
         let field = match reader.read_event()? {
             Event::Start(field) => field,
@@ -77,8 +77,7 @@ fn has_stray_key(entry: &[u8], suffix: &str) -> Result<bool, Invalid> {
             _ => continue,
         };
         let text = reader.read_text(field.name())?;
-        if matches!(field.local_name().as_ref(), b"Key" | b"Prefix" | b"Name") {
-            let text = String::from_utf8_lossy(&text);
+        if matches!(field.local_name().as_ref(), "Key" | "Prefix" | "Name") {
             let key = quick_xml::escape::unescape(&text).unwrap_or_default();
             return Ok(!is_addressable(key.strip_suffix(suffix).unwrap_or(&key)));
         }

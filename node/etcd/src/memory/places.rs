@@ -21,11 +21,11 @@ impl Places {
     pub fn take(&self, reserve_bytes: u64) -> bool {
         let max = reserve_bytes / 4 / MEMORY_CONNECTION_BYTES * PLACE_PASSES;
         let take = |taken| (taken < max - PLACE_PASSES).then_some(taken + PLACE_PASSES);
-        self.0.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.0.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub fn advance(&self, passes: u64) {
         let advance = |taken: u64| Some(taken.saturating_sub(passes));
-        let _ = self.0.fetch_update(Relaxed, Relaxed, advance);
+        let _ = self.0.try_update(Relaxed, Relaxed, advance);
     }
 }

@@ -96,6 +96,10 @@ impl SwitchoverProxy {
     }
 
     /// Forwards the request, or returns it as the error if it must be handled locally.
+    #[expect(
+        clippy::result_large_err,
+        reason = "the error is the request, which is moved anyway"
+    )]
     pub(super) async fn forward(
         &self,
         mut request: Request<Body>,

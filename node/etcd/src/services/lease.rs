@@ -166,7 +166,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         let remaining = remaining.ok_or(EtcdError::LeaderChanged)?;
         let ttl = i64::try_from(remaining.as_millis() / 1_000).unwrap_or(i64::MAX);
         let lease = keys.then(|| view.lease(id)).flatten();
-        let keys = lease.map(|lease| lease.keys).unwrap_or_default();
+        let keys = lease.map_or_default(|lease| lease.keys);
         let rule = |access: Access<'_>| access.keys(Permission::Read, &keys);
         self.node.guard().check(&who, rule)?;
         let header = Some(self.node.current_header());

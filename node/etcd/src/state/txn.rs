@@ -260,10 +260,7 @@ pub(crate) fn put(txn: &mut WriteTxn<'_>, request: PutRequest) -> Result<PutResp
     let mut value = request.value;
     let mut lease = request.lease;
     if request.ignore_value {
-        value = previous
-            .as_ref()
-            .map(|kv| kv.value.clone())
-            .unwrap_or_default();
+        value = previous.as_ref().map_or_default(|kv| kv.value.clone());
     }
     if request.ignore_lease {
         lease = previous.as_ref().map_or(0, |kv| kv.lease);

@@ -91,7 +91,6 @@ async fn final_status(mut body: h2::RecvStream) -> Status {
 
 #[tokio::test]
 async fn a_client_that_is_sent_back_to_its_relay_loses_its_watches_at_once_but_no_request() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let (trusted, config) = certificate();
     let tls = EndpointTls {
         config: Arc::new(move || Arc::clone(&config)),

@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_etcd::pb::authpb::{Permission, UserAddOptions};
 use standby_etcd::pb::etcdserverpb as pb;
 use standby_etcd::pb::etcdserverpb::request_op::Request as Op;

@@ -3,7 +3,7 @@
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::op::{Compare, Delete, Op, Put, Range, SERVER_CHOSEN_LEASES, Txn, TxnOp, Watch};
 

@@ -7,16 +7,52 @@ use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use p521::pkcs8::DecodePrivateKey as _;
 use ring::digest::{self, SHA256, SHA384, SHA512};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
     SubjectPublicKeyInfoDer, alg_id,
 };
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
-use rustls::{Error, SignatureAlgorithm, SignatureScheme};
+use rustls::{
+    ClientConfig, ConfigBuilder, Error, ServerConfig, SignatureAlgorithm, SignatureScheme,
+    WantsVerifier,
+};
 
 const P521_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
+
+/// ring alone, without the extensions of [`provider`].
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, but aws-lc would be a second C library to build"
+)]
+pub fn ring_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// Starts a client's settings with ring, for TLS 1.2 and 1.3.
+///
+/// # Panics
+///
+/// If ring lacks both versions.
+#[must_use]
+pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    ClientConfig::builder_with_provider(Arc::new(ring_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+}
+
+/// Starts a server's settings with ring, for TLS 1.2 and 1.3.
+///
+/// # Panics
+///
+/// If ring lacks both versions.
+#[must_use]
+pub fn server_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
+    ServerConfig::builder_with_provider(Arc::new(ring_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+}
 
 /// The cryptography for certificates that users supply.
 #[must_use]
@@ -24,7 +60,7 @@ pub fn provider() -> CryptoProvider {
     CryptoProvider {
         signature_verification_algorithms: *ALGORITHMS,
         key_provider: &Keys,
-        ..default_provider()
+        ..ring_provider()
     }
 }
 
@@ -38,7 +74,7 @@ static ADDED: [Ecdsa; 5] = [
 ];
 
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let ring = default_provider().signature_verification_algorithms;
+    let ring = ring_provider().signature_verification_algorithms;
     let schemes = ring.mapping.iter().copied().chain([(P521_SCHEME, &[][..])]);
     let mapping = schemes.map(|(scheme, own)| (scheme, extended(own, |other| other == scheme)));
     WebPkiSupportedAlgorithms {

@@ -96,16 +96,9 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
         bases: newest(catalog.bases().map(base)),
         running_base: progress.running().map(base),
         base_covers_unix_ms: progress.base_covers_ms(state.base_after_ms, now_ms),
-        failure_reason: failure
-            .map(|error| error.reason.to_owned())
-            .unwrap_or_default(),
-        failure_message: failure
-            .map(|error| error.message.clone())
-            .unwrap_or_default(),
-        damage: progress
-            .damage()
-            .map(|error| error.message)
-            .unwrap_or_default(),
+        failure_reason: failure.map_or_default(|error| error.reason.to_owned()),
+        failure_message: failure.map_or_default(|error| error.message.clone()),
+        damage: progress.damage().map_or_default(|error| error.message),
         unrelated_archives: state.unrelated.clone(),
         gap: progress.has_gap(),
         lag_bytes: state.lag_bytes,

@@ -46,7 +46,7 @@ impl Archiver {
             return Ok(());
         }
         let newest = self.state.borrow().progress.ranges().last().copied();
-        let history = newest.map(|range| range.history).unwrap_or_default();
+        let history = newest.map_or_default(|range| range.history);
         for (id, verified_ms) in archive.verified(history).await? {
             self.update(|state| state.progress.verified(history, id, verified_ms));
         }

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use etcd_client::{Txn, TxnOp};
 use futures::future::try_join_all;
 use futures::{TryStreamExt as _, stream};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_testkit::Interface;
 use standby_testkit::overload::Script;

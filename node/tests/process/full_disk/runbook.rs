@@ -7,7 +7,7 @@ use etcd_client::{
     Client as Etcd, CompactionOptions, DeleteOptions, GetOptions, PutOptions, Txn, TxnOp,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_etcd::limits::DELETION_MIN_FREE_BYTES;
 use standby_store::disk::disk_space;
 use standby_testkit::{ClusterSpec, LoopbackCluster, Polling, Tmpfs};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use etcd_client::{Client, ConnectOptions};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_core::{Entry, Epoch};
 use standby_etcd::command::{self, Command};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use bytes::Bytes;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use standby_core::{ClusterId, Entry, Epoch, Index, NodeId, Position, View};
 use standby_interface::StateMachine;

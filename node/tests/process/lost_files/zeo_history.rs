@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
 use standby_core::Entry;
@@ -116,12 +116,7 @@ impl Transactions {
 
     fn add_random(&mut self, rng: &mut StdRng, packs: bool) {
         let count = rng.random_range(1..3);
-        let keys = self
-            .history
-            .keys
-            .iter()
-            .copied()
-            .choose_multiple(rng, count);
+        let keys = self.history.keys.iter().copied().sample(rng, count);
         match rng.random_range(0..20) {
             0..3 => self.commit(&keys[..1], Action::StoreBlob),
             3..5 => self.commit(&keys, Action::Stage),

@@ -8,7 +8,7 @@ use etcd_client::{
     TxnOp, WatchOptions, WatchStream,
 };
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_diagnosis::client::Login;
 use standby_rewind::etcd::{Direction, Etcd, Keys, Request, Source};
 use standby_rewind::report::{Action, Counts};

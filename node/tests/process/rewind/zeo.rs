@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use standby_node::limits::DISK_FLOOR_BYTES;
 use standby_rewind::zeo::{self, Options, Source};
 use standby_rewind::{Report, Result};

@@ -22,7 +22,7 @@ pub(super) fn server_config(
     let identity = chain.with_key(key.transpose()?.as_ref().unwrap_or(&chain))?;
     let verifier = ClientVerifier::like_runzeo("--zeo-tls-ca", ca)?;
     verifier.warn_of_expired_cas(UnixTime::now());
-    let mut config = ServerConfig::builder()
+    let mut config = standby_interface::tls::server_builder()
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     // A session resumes without any verification, so it would outlast its certificate and its CA.

@@ -83,7 +83,7 @@ impl History {
     /// The damage found since the last call. It may lie ahead of the returned items, but never behind
     /// their transaction.
     pub(crate) fn take_damage(&mut self) -> Vec<Damage> {
-        self.damage.as_mut().map(std::mem::take).unwrap_or_default()
+        self.damage.as_mut().map_or_default(std::mem::take)
     }
 
     fn request_transaction(&self, client: &mut Client, iterator: Option<&Value>) -> Pending {

@@ -101,9 +101,7 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
     let is_own = observation.cluster.group_name_of(name) == GroupName::Own;
     let endpoints = |are_used: bool| {
         let replica_of = sites.replica_of.as_ref().filter(|_| is_own && are_used);
-        replica_of
-            .map(|upstream| upstream.endpoints.clone())
-            .unwrap_or_default()
+        replica_of.map_or_default(|upstream| upstream.endpoints.clone())
     };
     let archiver = (observation.cluster.is_archived && !never_promoted).then(|| {
         let mut site = FeedSite::default();

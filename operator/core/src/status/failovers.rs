@@ -15,8 +15,7 @@ use crate::tracker::Failover;
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<FailoverStatus> {
     let mut rows = inputs
         .previous
-        .map(|status| status.failovers.clone())
-        .unwrap_or_default();
+        .map_or_default(|status| status.failovers.clone());
     // A failover whose view was never recorded did not happen.
     if let Some(failover) = &inputs.tracker.failover
         && failover.recorded.is_some()

@@ -16,8 +16,7 @@ use crate::plan::{Outcome, Plan, RequestVerdict};
 pub(super) fn rows(inputs: Inputs<'_>, scrub: Option<&RequestVerdict>) -> Vec<OrderStatus> {
     let mut rows = inputs
         .previous
-        .map(|status| status.orders.clone())
-        .unwrap_or_default();
+        .map_or_default(|status| status.orders.clone());
     for verdict in inputs.plan.requests.iter().chain(scrub) {
         let value = truncate_text(&verdict.value);
         let position = rows

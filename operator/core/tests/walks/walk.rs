@@ -5,7 +5,7 @@ use std::fmt;
 use json_patch::merge;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use self::Trait::*;

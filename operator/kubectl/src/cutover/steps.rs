@@ -78,9 +78,7 @@ impl<'a> Steps<'a> {
 
     pub(super) fn endpoints(&self) -> String {
         let source = self.source();
-        source
-            .map(|source| source.endpoints.join(","))
-            .unwrap_or_default()
+        source.map_or_default(|source| source.endpoints.join(","))
     }
 
     fn source(&self) -> Option<&EtcdSource> {

@@ -85,16 +85,18 @@ fn issue(authority: &Authority, subject: &Subject<'_>) -> Issued {
 }
 
 fn server_config(issued: &Issued) -> ServerConfig {
-    // `main` does this at startup. Another test may have installed the provider already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let mut roots = RootCertStore::empty();
     let authority = CertificateDer::from_pem_slice(issued.ca_pem.as_bytes());
     roots.add(authority.expect("a certificate")).expect("a CA");
     let chain = CertificateDer::pem_slice_iter(issued.certificate_pem.as_bytes());
     let chain: Result<Vec<_>, _> = chain.collect();
     let key = PrivateKeyDer::from_pem_slice(issued.key_pem.as_bytes());
-    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build();
-    let mut config = ServerConfig::builder()
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), crate::tls::provider())
+            .build();
+    let mut config = ServerConfig::builder_with_provider(crate::tls::provider())
+        .with_safe_default_protocol_versions()
+        .expect("supported versions")
         .with_client_cert_verifier(verifier.expect("a verifier"))
         .with_single_cert(chain.expect("certificates"), key.expect("a key"))
         .expect("the key matches the certificate");
@@ -169,8 +171,6 @@ struct Operator {
 }
 
 fn dial(authority: &Authority, pod: &str, address: SocketAddr) -> Operator {
-    // `main` does this at startup. Another test may have installed the provider already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let issued = issue(authority, &Subject::Operator);
     let tls = OperatorTls::new(
         issued.certificate_pem.into_bytes(),
@@ -394,7 +394,7 @@ async fn session_closes_when_the_node_stops_reading() {
     let (io, _node) = tokio::io::duplex(16);
     let received = async {
         // Every command differs from the last, and the node reads none.
-        for client in 0.. {
+        for client in 0..=i32::MAX {
             let push = v1::PushView {
                 client_url: format!("https://{client:01024}"),
                 ..v1::PushView::default()
@@ -461,7 +461,6 @@ async fn node_with_the_wrong_certificate_name_is_rejected() {
         issued.key_pem.into_bytes(),
         issued.ca_pem.into_bytes(),
     );
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let (_keep, tls_known) = watch::channel(None);
     let (_commands, commands) = watch::channel(Commands::default());
     let mut task = task(node.address, tls_known, commands, HEARTBEAT);

@@ -187,11 +187,7 @@ impl<W: Workload> World<W> {
                 local_disk: stall.local_disk,
                 nodes: stall.nodes.clone(),
             }),
-            refusal: status
-                .refusal
-                .as_ref()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
+            refusal: status.refusal.as_ref().map_or_default(ToString::to_string),
             refuses_view: status
                 .refusal
                 .as_ref()

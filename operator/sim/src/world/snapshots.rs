@@ -69,8 +69,7 @@ impl<W: Workload> World<W> {
             Some(End::Node(follower)) => self.proc(follower),
             _ => None,
         }
-        .map(|follower| follower.state.snapshot_cursor())
-        .unwrap_or_default()
+        .map_or_default(|follower| follower.state.snapshot_cursor())
     }
 
     /// Reads some chunks, and sends the snapshot after the last one.

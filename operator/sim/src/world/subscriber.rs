@@ -47,7 +47,7 @@ impl<W: Workload> Process<W> {
                 State::Streaming => FeedState::Streaming,
                 State::Resyncing => FeedState::Resyncing,
             },
-            source: current.source.map(|source| source.name).unwrap_or_default(),
+            source: current.source.map_or_default(|source| source.name),
             lag: current.lag,
             lag_unknown: current.lag_unknown,
             attached: current.attached,
@@ -59,8 +59,7 @@ impl<W: Workload> Process<W> {
                 other => unreachable!("{other:?} needs TLS or a second cluster"),
             }),
             failure_message: failure
-                .map(|(source, failure)| format!("{}: {failure}", source.name))
-                .unwrap_or_default(),
+                .map_or_default(|(source, failure)| format!("{}: {failure}", source.name)),
             ..Subscription::default()
         })
     }

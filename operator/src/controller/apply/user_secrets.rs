@@ -4,7 +4,6 @@
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::Api;
 use rustls::InconsistentKeys;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
@@ -91,7 +90,8 @@ fn is_mismatch(certificate: &[u8], key: &[u8]) -> bool {
     let certificate = CertificateDer::from_pem_slice(certificate).ok();
     let pair = certificate.zip(PrivateKeyDer::from_pem_slice(key).ok());
     pair.is_some_and(|(certificate, key)| {
-        let loaded = CertifiedKey::from_der(vec![certificate], key, &default_provider());
+        let provider = standby_operator_nodes::tls::provider();
+        let loaded = CertifiedKey::from_der(vec![certificate], key, &provider);
         loaded.err() == Some(InconsistentKeys::KeyMismatch.into())
     })
 }

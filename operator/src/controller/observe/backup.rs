@@ -47,10 +47,7 @@ fn task_pod(pod: &Pod, cluster_uid: &str) -> TaskPod {
     TaskPod {
         uid: pod.uid().unwrap_or_default(),
         ip: status.pod_ip.clone().filter(|ip| is_ours && !ip.is_empty()),
-        created_at: pod
-            .creation_timestamp()
-            .map(|time| time.0)
-            .unwrap_or_default(),
+        created_at: pod.creation_timestamp().map_or_default(|time| time.0),
         built_from: annotation(names::ANNOTATION_BUILT_FROM),
         subject: annotation(ANNOTATION_SUBJECT),
         deleting: pod.metadata.deletion_timestamp.is_some(),

@@ -15,8 +15,6 @@ use crate::limits::WATCH_SECONDS;
 
 /// Clients of a server that answers nothing by itself.
 async fn clients(leadership: Arc<Leadership>) -> (Clients, TcpListener) {
-    // `main` does this at startup. Another test may have installed the provider already.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind a port");
     let address = listener.local_addr().expect("valid address");
     let url = format!("http://{address}").parse().expect("valid address");

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
+use rustls::RootCertStore;
 use rustls::pki_types::PrivatePkcs8KeyDer;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client};
 
@@ -16,16 +16,15 @@ async fn connect(
     GrowingTlsBuffer<DuplexStream>,
     client::TlsStream<DuplexStream>,
 ) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let issued = rcgen::generate_simple_self_signed(["node".to_owned()]).unwrap();
     let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
-    let server = ServerConfig::builder()
+    let server = standby_interface::tls::server_builder()
         .with_no_client_auth()
         .with_single_cert(vec![issued.cert.der().clone()], key.into())
         .unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(issued.cert.der().clone()).unwrap();
-    let client = ClientConfig::builder()
+    let client = standby_interface::tls::client_builder()
         .with_root_certificates(roots)
         .with_no_client_auth();
     let (near, far) = duplex(SOCKET_BYTES);

@@ -10,7 +10,7 @@ use futures::{FutureExt as _, stream};
 use http::HeaderMap;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::time::{Interval, MissedTickBehavior};
 use tonic::body::Body;
 use tonic::{Code, Status, Streaming};

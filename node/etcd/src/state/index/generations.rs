@@ -39,7 +39,7 @@ impl Generation {
 
 /// A key's generations, oldest first. All but the last end in a deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Generations(SmallVec<[Generation; 1]>);
+pub(super) struct Generations(SmallVec<Generation, 1>);
 
 impl Generations {
     pub(super) fn at(&self, revision: i64) -> Option<Located> {

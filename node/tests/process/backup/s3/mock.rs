@@ -119,7 +119,7 @@ async fn serve(
     let mut contents = contents.lock();
     let host = headers["host"].to_str().expect("text");
     contents.hosts.insert(host.to_owned());
-    let path = path.map(|path| path.0).unwrap_or_default();
+    let path = path.map_or_default(|path| path.0);
     let (bucket, key) = match host.split_once(".localhost") {
         Some((bucket, _)) => (bucket, &*path),
         None => path.split_once('/').unwrap_or((&path, "")),

@@ -213,7 +213,7 @@ impl Server {
             }
         }
         // This fails only if it is installed already.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = standby_interface::tls::ring_provider().install_default();
         let options = object_store::ClientOptions::new().with_allow_http(true);
         let client =
             ReqwestConnector::default().connect(&options.with_no_system_certificates(true))?;

@@ -39,7 +39,7 @@ impl Disk {
     fn operation(&self) -> io::Result<()> {
         let left = self
             .operations_left
-            .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+            .try_update(Relaxed, Relaxed, |left| left.checked_sub(1));
         left.map(drop).map_err(|_| io::Error::other("injected"))
     }
 

@@ -75,6 +75,7 @@ impl Tls {
         for certificate in certificates(ca, "the CA")? {
             roots.add(certificate).map_err(invalid("the CA"))?;
         }
+        #[expect(deprecated, reason = "ring is the only TLS provider")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -13,7 +13,7 @@ fn error_text(annotation: &str, value: &str) -> String {
     let requests = read(annotation, value);
     assert_eq!(requests.given.len(), 1);
     let error = requests.given[0].error.as_ref();
-    error.map(ToString::to_string).unwrap_or_default()
+    error.map_or_default(ToString::to_string)
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use standby_core::detect::{Loss, Thresholds};
 use standby_core::replica::{self, RoleKind, Status};

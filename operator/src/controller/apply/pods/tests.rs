@@ -192,10 +192,7 @@ async fn a_working_pod_is_deleted_only_if_its_replacement_passes_a_dry_run() {
         let context = context_of(client, context().0.caches);
         let why = String::new();
         let result = actions(&context, &cluster(), &[PlannedAction { action, why }]).await;
-        let error = result
-            .err()
-            .map(|error| error.to_string())
-            .unwrap_or_default();
+        let error = result.err().map_or_default(|error| error.to_string());
         assert!(error.contains(expected), "{error}");
         let is_deleted = calls.lock().contains(&Method::DELETE);
         assert_eq!(is_deleted, expected.is_empty(), "{message}");

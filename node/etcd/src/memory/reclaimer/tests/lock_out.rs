@@ -5,7 +5,7 @@
 use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
 use crate::memory::{Charge, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, Pressure};
