@@ -107,7 +107,7 @@ pub fn create(layout: Layout) -> Result<()> {
 
 /// Generates the key pair that signs service account tokens.
 fn create_service_account_keys(directory: &Path) -> Result<()> {
-    let accounts = KeyPair::generate()?;
+    let accounts = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     write(&directory.join("accounts.key"), &accounts.serialize_pem())?;
     write(&directory.join("accounts.pub"), &accounts.public_key_pem())
 }

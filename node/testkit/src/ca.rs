@@ -35,7 +35,7 @@ impl Ca {
     /// A self-signed CA, as `openssl req -x509` makes it.
     pub fn new(name: &str) -> Self {
         let mut params = params(name, &[]);
-        let key = KeyPair::generate().expect(VALID);
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect(VALID);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyCertSign, CrlSign, DigitalSignature];
         let certificate = params.self_signed(&key).expect(VALID);
@@ -86,7 +86,7 @@ impl Ca {
 
     /// Issues a certificate with `params` for a new key.
     pub fn sign(&self, params: &CertificateParams) -> anyhow::Result<Pair> {
-        let key = KeyPair::generate()?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok((certificate.pem(), key.serialize_pem()))
     }

@@ -27,11 +27,10 @@ pub(super) fn ensure(config: &Config) -> anyhow::Result<(PathBuf, PathBuf)> {
     {
         names.push(address.ip().to_string());
     }
-    let made = rcgen::generate_simple_self_signed(names)?;
-    for (path, text) in [
-        (&key, made.signing_key.serialize_pem()),
-        (&certificate, made.cert.pem()),
-    ] {
+    // rcgen would choose P-384, whose handshakes are slower.
+    let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let signed = rcgen::CertificateParams::new(names)?.self_signed(&pair)?;
+    for (path, text) in [(&key, pair.serialize_pem()), (&certificate, signed.pem())] {
         write(&dir, path, &text).with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok((certificate, key))

@@ -127,7 +127,7 @@ impl Authority {
             KeyUsagePurpose::DigitalSignature,
         ];
         set_validity(&mut params, now, limits::CA_VALID_DAYS)?;
-        let key = KeyPair::generate().map_err(fail)?;
+        let key = new_key().map_err(fail)?;
         let certificate_pem = params.self_signed(&key).map_err(fail)?.pem();
         let key_pem = key.serialize_pem();
         Ok(Self {
@@ -229,7 +229,7 @@ impl Authority {
         params.extended_key_usages = subject.usages();
         params.use_authority_key_identifier_extension = true;
         let renew_at = set_validity(&mut params, now, subject.valid_days())?;
-        let key = KeyPair::generate().map_err(fail)?;
+        let key = new_key().map_err(fail)?;
         let certificate_pem = params.signed_by(&key, &self.issuer).map_err(fail)?.pem();
         Ok(Issued {
             certificate_pem,
@@ -345,6 +345,12 @@ pub fn write_times(secret: &Secret) -> impl Iterator<Item = Timestamp> {
 pub(super) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.0.clone()).ok()
+}
+
+/// rcgen would choose P-384, whose handshakes cost several times as much CPU. That matters when all
+/// clients reconnect after a failover.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn distinguished_name(common_name: &str) -> DistinguishedName {

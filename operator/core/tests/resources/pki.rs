@@ -468,3 +468,14 @@ fn a_revocation_drops_every_earlier_ca_within_minutes_and_only_once() {
     let stored = step(&step(&stored, Step::Introduce, at), Step::Settle, at);
     assert_eq!(ca_rotation::due(&stored, at + days(6)), None);
 }
+
+#[test]
+fn keys_are_p_256() {
+    let issued = authority().issue(&NODE, now()).expect("a certificate");
+    for pem in [&issued.certificate_pem, &issued.ca_pem] {
+        let der = der(pem);
+        let (_, certificate) = X509Certificate::from_der(&der).expect("parse the certificate");
+        let key = certificate.public_key().parsed().expect("parse the key");
+        assert_eq!(key.key_size(), 256);
+    }
+}
