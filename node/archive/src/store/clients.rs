@@ -285,6 +285,8 @@ impl Cloud<'_> {
         let builder = builder
             .with_http_connector(self.connector(self.endpoint()?)?)
             .with_bucket_name(self.bucket)
+            // A batch goes to the JSON API, which not every endpoint serves, and hides throttling.
+            .with_disable_bulk_delete(true)
             .with_retry(retry());
         shared(builder.with_client_options(self.http()?).build())
     }

@@ -68,7 +68,8 @@ fn inspect(dir: &Path, entry: &DirEntry) -> Result<Option<Found>, walkdir::Error
     let name = name.display().to_string();
     let metadata = entry.metadata()?;
     if !metadata.is_file() {
-        return Ok(metadata.is_dir().then_some(Found::Directory(name)));
+        let is_listed = metadata.is_dir() && !is_circular_link(entry);
+        return Ok(is_listed.then_some(Found::Directory(name)));
     }
     let modified = metadata.modified().unwrap_or(UNIX_EPOCH);
     let modified = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -77,6 +78,15 @@ fn inspect(dir: &Path, entry: &DirEntry) -> Result<Option<Found>, walkdir::Error
         bytes: metadata.len(),
         modified_ms: u64::try_from(modified.as_millis()).unwrap_or(u64::MAX),
     })))
+}
+
+/// The walk yields such a link before it finds the loop.
+fn is_circular_link(entry: &DirEntry) -> bool {
+    let is_inside_target = || {
+        let parent = entry.path().parent()?.canonicalize().ok()?;
+        Some(parent.starts_with(entry.path().canonicalize().ok()?))
+    };
+    entry.path_is_symlink() && is_inside_target() == Some(true)
 }
 
 /// Whether the entry was deleted meanwhile, or is a broken or circular link.

@@ -73,7 +73,11 @@ fn scripted(cloud: &str) -> (Script, Store) {
                 .with_secret_access_key("secret")
                 .with_disable_bulk_delete(true)
         ),
-        "gs" => build!(GoogleCloudStorageBuilder::new().with_service_account_key(GOOGLE)),
+        "gs" => build!(
+            GoogleCloudStorageBuilder::new()
+                .with_service_account_key(GOOGLE)
+                .with_disable_bulk_delete(true)
+        ),
         _ => build!(
             MicrosoftAzureBuilder::new()
                 .with_account("account")
@@ -313,5 +317,24 @@ async fn uploads_have_the_encryption_headers() {
         "aws-kms-key-id: alias/backups",
     ] {
         assert!(request.contains(header), "{request}");
+    }
+}
+
+#[tokio::test]
+async fn objects_are_deleted_without_a_bulk_request() {
+    use tokio::io::AsyncReadExt as _;
+
+    let google = [("service-account.json", GOOGLE)];
+    for (url, files) in [("s3://bucket", &AWS[..]), ("gs://bucket", &google)] {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut options = options(url);
+        options.endpoint = Some(format!("http://{}", listener.local_addr().unwrap()));
+        let store = open(options, files).unwrap();
+        tokio::spawn(async move { store.delete("name").await });
+        let accepted = tokio::time::timeout(Duration::from_secs(30), listener.accept()).await;
+        let (mut stream, _) = accepted.unwrap().unwrap();
+        let mut start = [0; 19];
+        stream.read_exact(&mut start).await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&start), "DELETE /bucket/name");
     }
 }
