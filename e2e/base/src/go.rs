@@ -37,6 +37,7 @@ impl Module {
         for text in [
             self.tags,
             self.ldflags,
+            self.experiments,
             go,
             if self.cgo { "cgo" } else { "" },
         ] {
@@ -85,6 +86,7 @@ impl Module {
         command
             .current_dir(self.source())
             .env("CGO_ENABLED", if self.cgo { "1" } else { "0" })
+            .env("GOEXPERIMENT", self.experiments)
             .env("GOFLAGS", "-buildvcs=false")
             .env("GOWORK", "off");
         command

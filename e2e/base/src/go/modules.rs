@@ -13,6 +13,8 @@ pub struct Module {
     pub(super) cgo: bool,
     pub(super) tags: &'static str,
     pub(super) ldflags: &'static str,
+    /// The value of `GOEXPERIMENT`.
+    pub(super) experiments: &'static str,
 }
 
 const STRIPPED: &str = "-s -w";
@@ -134,6 +136,8 @@ pub const ETCD: Module = Module {
         ("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
         ("etcdutl", "go.etcd.io/etcd/etcdutl/v3"),
     ],
+    // Standby has the JSON errors of etcd's release, which Go 1.27's decoder words differently.
+    experiments: "nojsonv2",
     ..DEFAULTS
 };
 
@@ -325,6 +329,7 @@ const DEFAULTS: Module = Module {
     cgo: false,
     tags: "",
     ldflags: STRIPPED,
+    experiments: "",
 };
 
 /// Simulates the hosts and pods of `bench control-plane`.
