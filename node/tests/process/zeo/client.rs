@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use standby_testkit::{Interface, NodeProcess};
+use standby_testkit::{Interface, NodeProcess, Polling};
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_transfer::{Client, ClientOptions};
 
@@ -28,7 +28,13 @@ impl Zeo {
 
     /// Connects to a node's read-only port.
     pub async fn read_only(node: &NodeProcess) -> Result<Self> {
-        Self::open(&node.read_only_address(), true).await
+        // A starting node can report on its control port before it opens this one.
+        let address = node.read_only_address();
+        let listens = async || tokio::net::TcpStream::connect(&address).await.is_ok();
+        Polling::new(TIMEOUT, 20)
+            .until("the read-only port", listens)
+            .await?;
+        Self::open(&address, true).await
     }
 
     /// Replaces the revision `read` of an object, or creates the object.
