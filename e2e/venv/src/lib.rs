@@ -29,6 +29,15 @@ pub fn prometheus_program(name: &str) -> PathBuf {
     }
 }
 
+/// The path of a program of the workspace, as built with the same profile as the running test.
+pub fn built_program(name: &str) -> io::Result<PathBuf> {
+    // Cargo puts programs in `PROFILE`, and tests below `PROFILE/build`.
+    let test = std::env::current_exe()?;
+    let build = test.ancestors().find(|path| path.ends_with("build"));
+    let outside = || io::Error::other(format!("{} is not where cargo built it", test.display()));
+    Ok(build.ok_or_else(outside)?.with_file_name(name))
+}
+
 /// A virtual environment with its requirements installed.
 #[derive(Clone, Debug)]
 pub struct Venv {

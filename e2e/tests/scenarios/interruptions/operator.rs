@@ -38,7 +38,7 @@ impl Build {
         })
     }
 
-    /// The debug build that the operator's own tests run, in the directory above this test's binary.
+    /// The debug build that the operator's own tests run.
     pub async fn with_mutants() -> Result<Self> {
         let mut build = cargo::command();
         build.args([
@@ -50,7 +50,7 @@ impl Build {
         ]);
         command::output(build.into(), BUILD_TIMEOUT).await?;
         Ok(Self {
-            program: std::env::current_exe()?.with_file_name("../standby-operator"),
+            program: standby_venv::built_program("standby-operator")?,
             mutant: None,
         })
     }

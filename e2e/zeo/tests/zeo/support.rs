@@ -10,9 +10,7 @@ use standby_venv::Venv;
 /// another package's binary, so otherwise it is built here if it is missing.
 pub fn node_binary() -> &'static Path {
     static BINARY: LazyLock<PathBuf> = LazyLock::new(|| {
-        let test = std::env::current_exe().expect("the path of this test");
-        let profile = test.ancestors().nth(2).expect("a test is in PROFILE/deps");
-        let binary = profile.join("standby-node");
+        let binary = standby_venv::built_program("standby-node").expect("the path of this test");
         if !binary.exists() {
             let mut cargo = Command::new(env!("CARGO"));
             cargo.args(["build", "--package", "standby-node"]);
