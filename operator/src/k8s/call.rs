@@ -20,6 +20,7 @@ use standby_operator_core::reconciler::limits::{API_TIMEOUT_MS, API_URGENT_TIMEO
 use tokio::time::Instant;
 
 use crate::clock::Clock;
+use crate::k8s::find::{Find as _, is_absent};
 use crate::k8s::hedge::{Budget, hedge};
 use crate::k8s::priority_limiter::{Priority, PriorityLimiter};
 use crate::limits::{self, duration, ms};
@@ -67,8 +68,7 @@ impl ApiError {
     /// Whether the object does not exist.
     #[must_use]
     pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Kube { source, .. }
-            if matches!(&**source, kube::Error::Api(status) if status.is_not_found()))
+        matches!(self, Self::Kube { source, .. } if is_absent(source))
     }
 
     /// Whether the operator lacks permission.
@@ -248,7 +248,7 @@ where
         attempts.fetch_add(1, Ordering::Relaxed);
         match write().await {
             Err(error) if is_conflict(&error) && attempts.load(Ordering::Relaxed) > 1 => {
-                let stored = api.get_opt(&object.name_any()).await;
+                let stored = api.find(&object.name_any()).await;
                 stored.ok().flatten().filter(is_written).ok_or(error)
             }
             result => result,

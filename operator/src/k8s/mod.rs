@@ -3,6 +3,7 @@
 pub mod cache;
 pub mod call;
 pub mod clients;
+pub mod find;
 mod hedge;
 pub mod host;
 pub mod priority_limiter;

@@ -19,6 +19,7 @@ use tracing::{info, warn};
 use crate::clock::Clock;
 use crate::http::Readiness;
 use crate::k8s::call::{ApiError, CallPolicy, call_api, call_hedged, write_hedged};
+use crate::k8s::find::Find as _;
 use crate::leader::leadership::{Leadership, Role};
 use crate::limits::ms;
 
@@ -206,7 +207,7 @@ impl Candidate {
     ) -> Result<(), ApiError> {
         let policy = self.policy(election, Call::Read);
         let sent = self.clock.now();
-        let found = call_hedged(policy, "read the lease", || self.leases.get_opt(&self.name)).await;
+        let found = call_hedged(policy, "read the lease", || self.leases.find(&self.name)).await;
         let found = found.inspect_err(|error| self.failed(election, Call::Read, error))?;
         election.record_read(&self.times, sent, self.clock.now());
         if let Some(found) = &found {

@@ -40,6 +40,8 @@ pub const MANAGER: &str = "kubectl-standby";
 /// Name of the operator's leader election Lease.
 const OPERATOR_LEASE: &str = "standby-operator";
 const CLUSTERS: &str = "standbyclusters.standby.dev";
+/// The reason with which the API server reports a missing object.
+const NOT_FOUND: &str = "NotFound";
 
 /// Describes an API call for error messages.
 #[derive(Clone, Debug)]
@@ -87,7 +89,9 @@ impl ApiCall {
             },
             // A list never returns 404, and a missing object comes with the reason NotFound. Any
             // other 404 means that the CRD is missing.
-            404 if self.resource == CLUSTERS && (self.verb == "list" || !status.is_not_found()) => {
+            404 if self.resource == CLUSTERS
+                && (self.verb == "list" || status.reason != NOT_FOUND) =>
+            {
                 Error::NotInstalled(self.resource.to_owned())
             }
             _ => Error::Api {
@@ -174,7 +178,14 @@ impl ApiClient {
     pub async fn get(&self, namespace: &str, name: &str) -> Result<Option<StandbyCluster>> {
         let api_call = ApiCall::new("get", CLUSTERS, Some(namespace));
         let api = self.clusters(namespace);
-        with_timeout(limits::API_CALL_MS, api_call, api.get_opt(name)).await
+        // kube's `get_opt` would take a missing CRD for a missing cluster.
+        let read = async {
+            match api.get(name).await {
+                Err(kube::Error::Api(status)) if status.reason == NOT_FOUND => Ok(None),
+                result => result.map(Some),
+            }
+        };
+        with_timeout(limits::API_CALL_MS, api_call, read).await
     }
 
     async fn only(&self) -> Result<StandbyCluster> {

@@ -28,6 +28,7 @@ use super::services::apply_service;
 use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 
 /// Applies the objects derived from the spec alone. A rejected object does not block the others.
@@ -83,7 +84,7 @@ pub async fn budget(
 async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = |verb| format!("{verb} {} {}", K::kind(&()), cluster.name);
-    let found = call_api(BACKGROUND, what("get"), api.get_metadata_opt(&cluster.name)).await?;
+    let found = call_api(BACKGROUND, what("get"), api.find_metadata(&cluster.name)).await?;
     let is_ours = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(MANAGER);
     let Some(ours) = found.filter(|found| found.managed_fields().iter().any(is_ours)) else {
         return Ok(());
@@ -312,7 +313,7 @@ async fn delete_pod(
     let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read PVC {node}");
-    let pvc = call_api(BACKGROUND, what, pvcs.get_metadata_opt(node)).await?;
+    let pvc = call_api(BACKGROUND, what, pvcs.find_metadata(node)).await?;
     // Deleting the pod lets a terminating PVC, and its volume, be deleted.
     let terminating = pvc.is_some_and(|pvc| pvc.metadata.deletion_timestamp.is_some());
     if terminating && view_needs_volume(context, cluster, node).await? == Some(true) {
@@ -370,7 +371,7 @@ async fn delete_pvc(
     let mut preconditions = exactly(uid);
     let needed = view_needs_volume(context, cluster, node).await?;
     if needed.is_none() {
-        let live = call_api(BACKGROUND, format!("read PVC {node}"), pvcs.get_opt(node)).await?;
+        let live = call_api(BACKGROUND, format!("read PVC {node}"), pvcs.find(node)).await?;
         let unbound = live.filter(|pvc| {
             pvc.spec
                 .as_ref()

@@ -16,6 +16,7 @@ use super::objects::{Object, ignore_gone};
 use crate::context::Context;
 use crate::controller::observe::Orphan;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::find::Find as _;
 
 /// Adopts a pod or the view.
 pub async fn orphan(
@@ -121,7 +122,7 @@ async fn read(
 ) -> Result<Option<PartialObjectMeta<Secret>>, ApiError> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read Secret {name}");
-    call_api(BACKGROUND, what, api.get_metadata_opt(name)).await
+    call_api(BACKGROUND, what, api.find_metadata(name)).await
 }
 
 /// Whether the operator created an object for a cluster of this name, and it has lost its owner.

@@ -18,6 +18,7 @@ use super::StepError;
 use super::objects::delete_own;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 use crate::mutant::Mutant;
 
@@ -71,7 +72,7 @@ pub(super) async fn get(
 ) -> Result<Option<Secret>, StepError> {
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
     let what = format!("read Secret {name}");
-    let found = call_api(BACKGROUND, what, secrets.get_opt(name)).await?;
+    let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
     Ok(found.inspect(|secret| context.metrics.per_cluster.record_certificate(secret)))
 }
 

@@ -17,6 +17,7 @@ use super::objects::{apply_own, create, delete_own, exactly, ignore_gone};
 use super::storage::storage_class;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::k8s::find::Find as _;
 
 /// Executes one action. It is safe to repeat.
 pub async fn execute(
@@ -122,7 +123,7 @@ async fn read_claim(
 ) -> Result<Option<PersistentVolumeClaim>, ApiError> {
     let api: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
-    call_api(BACKGROUND, format!("read PVC {name}"), api.get_opt(name)).await
+    call_api(BACKGROUND, format!("read PVC {name}"), api.find(name)).await
 }
 
 /// Deletes what only a deleted pod needed, so that no account keeps access to the store.

@@ -13,6 +13,7 @@ use tracing::info;
 use super::{StepError, adopt};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 
 /// Field manager for finalizers.
@@ -27,7 +28,7 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
         name: cluster.name.clone(),
     };
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
-    let read = clusters.get_metadata_opt(&key.name);
+    let read = clusters.find_metadata(&key.name);
     let Some(found) = call_api(BACKGROUND, "read the StandbyCluster", read).await? else {
         return Ok(());
     };
@@ -55,7 +56,7 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
 /// Removes the finalizer of a view whose cluster is terminating or deleted.
 pub async fn release_view(context: &Context, key: &Key) -> Result<(), StepError> {
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
-    let read = views.get_opt(&key.name);
+    let read = views.find(&key.name);
     let Some(view) = call_api(BACKGROUND, "read the StandbyView", read).await? else {
         return Ok(());
     };
@@ -72,7 +73,7 @@ pub async fn release_orphan(context: &Context, key: &Key) -> Result<(), StepErro
         return Ok(());
     }
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
-    let read = views.get_opt(&key.name);
+    let read = views.find(&key.name);
     let Some(view) = call_api(BACKGROUND, "read the StandbyView", read).await? else {
         return Ok(());
     };
@@ -87,7 +88,7 @@ pub async fn release_orphan(context: &Context, key: &Key) -> Result<(), StepErro
 /// Whether the cluster no longer exists. A view must not be released before then.
 pub async fn is_orphan(context: &Context, key: &Key) -> Result<bool, StepError> {
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
-    let read = clusters.get_metadata_opt(&key.name);
+    let read = clusters.find_metadata(&key.name);
     Ok(call_api(BACKGROUND, "read the StandbyCluster", read)
         .await?
         .is_none())
@@ -96,7 +97,7 @@ pub async fn is_orphan(context: &Context, key: &Key) -> Result<bool, StepError> 
 /// Whether a namespace is terminating or gone. False if it cannot be read.
 pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
     let namespaces: Api<Namespace> = Api::all(context.client.clone());
-    let read = namespaces.get_metadata_opt(name);
+    let read = namespaces.find_metadata(name);
     let found = call_api(BACKGROUND, format!("read namespace {name}"), read).await;
     found.is_ok_and(|found| {
         found.is_none_or(|namespace| namespace.metadata.deletion_timestamp.is_some())
@@ -122,7 +123,7 @@ where
             Err(error) if error.is_conflict() && attempts < RELEASE_ATTEMPTS => attempts += 1,
             result => return result,
         }
-        let read = api.get_metadata_opt(&key.name);
+        let read = api.find_metadata(&key.name);
         match call_api(BACKGROUND, format!("read {} again", key.name), read).await? {
             Some(current) if current.metadata.uid == metadata.uid => metadata = current.metadata,
             // The object is gone, and another one with its name must keep its finalizer.

@@ -18,6 +18,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
+use crate::k8s::find::Find as _;
 use crate::mutant::Mutant;
 
 /// A kind whose objects live in the cluster's namespace.
@@ -62,7 +63,7 @@ pub(super) async fn create<K: Object>(
         other => return Ok(other.map(|_| ())?),
     }
     let what = format!("read {} {node}", K::kind(&()));
-    let existing = call_api(BACKGROUND, what, api.get_metadata_opt(node)).await?;
+    let existing = call_api(BACKGROUND, what, api.find_metadata(node)).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
     let ours = existing
         .is_none_or(|existing| existing.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
@@ -81,7 +82,7 @@ pub(super) async fn read_metadata<K: Object>(
 ) -> Result<Option<ObjectMeta>, ApiError> {
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read {} {name}", K::kind(&()));
-    let found = call_api(policy, what, api.get_metadata_opt(name)).await?;
+    let found = call_api(policy, what, api.find_metadata(name)).await?;
     Ok(found.map(|found| found.metadata))
 }
 

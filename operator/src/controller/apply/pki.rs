@@ -21,6 +21,7 @@ use super::objects::apply_over;
 use super::{StepError, adopt, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 use crate::mutant::Mutant;
 use crate::nodes::tls::OperatorTls;
@@ -101,7 +102,7 @@ pub async fn identity(
     let name = secret::operator_name(&key.name);
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &key.namespace);
     let what = format!("read Secret {name}");
-    let found = call_hedged(TAKEOVER, what, || secrets.get_opt(&name)).await?;
+    let found = call_hedged(TAKEOVER, what, || secrets.find(&name)).await?;
     let ours = found.filter(|found| !is_left_over(found, &key.name, uid));
     Ok(ours.as_ref().and_then(OperatorTls::from_secret))
 }

@@ -20,6 +20,7 @@ use super::{StepError, user_secrets};
 use crate::context::Context;
 use crate::controller::observe::Volumes;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 
 /// The status codes with which admission plugins, policies and webhooks refuse an object.
@@ -212,7 +213,7 @@ async fn submit_one(
         && let Some(why) = refusal_message(&error).filter(|why| resource_quota::is_exceeded(why))
     {
         // The cache drops the resources of pods.
-        let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.get_opt(node)).await?;
+        let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.find(node)).await?;
         let specs = old
             .as_ref()
             .and_then(|old| old.spec.as_ref())

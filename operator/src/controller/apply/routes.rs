@@ -19,6 +19,7 @@ use super::pods::is_refusal;
 use super::services::apply_service;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
+use crate::k8s::find::Find as _;
 
 /// Makes the relay's objects match the spec. No pod runs without its `NetworkPolicy`, and the
 /// Service comes first and goes last, because it is how a removed relay is found.
@@ -128,7 +129,7 @@ async fn relay_image(
 ) -> Result<Option<String>, StepError> {
     let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read DaemonSet {name}");
-    let found = call_api(BACKGROUND, what, api.get_opt(name)).await?;
+    let found = call_api(BACKGROUND, what, api.find(name)).await?;
     let pod = found.and_then(|daemon_set| daemon_set.spec?.template.spec);
     Ok(pod.and_then(|pod| pod.containers.into_iter().next()?.image))
 }

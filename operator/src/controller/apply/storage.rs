@@ -9,6 +9,7 @@ use standby_operator_core::spec::validate::{ValidatedCluster, bytes};
 use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::k8s::find::Find as _;
 use crate::limits::{VOLUME_PAGES_MAX, VOLUMES_PER_PAGE};
 
 /// The provisioner of a class whose volumes are made by hand.
@@ -27,7 +28,7 @@ pub async fn volume_affinity(
 ) -> Result<Option<NodeSelector>, ApiError> {
     let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
     let what = format!("read PersistentVolume {volume}");
-    let found = call_api(BACKGROUND, what, volumes.get_opt(volume)).await?;
+    let found = call_api(BACKGROUND, what, volumes.find(volume)).await?;
     Ok(found.and_then(|volume| volume.spec?.node_affinity?.required))
 }
 
@@ -43,7 +44,7 @@ pub(super) async fn storage_class(
 ) -> Result<Option<StorageClass>, ApiError> {
     let classes: Api<StorageClass> = Api::all(context.client.clone());
     let what = format!("read StorageClass {name}");
-    call_api(BACKGROUND, what, classes.get_opt(name)).await
+    call_api(BACKGROUND, what, classes.find(name)).await
 }
 
 /// Checks that a new PVC of `size` for `node` would get a volume. A class can be deleted while its

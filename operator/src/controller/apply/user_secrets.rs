@@ -15,6 +15,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use super::StepError;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
+use crate::k8s::find::Find as _;
 
 /// Fails if a Secret is missing, lacks a key that the pods mount, or has another certificate's key.
 pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
@@ -36,7 +37,7 @@ pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Resu
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     for (field, name, keys) in needed {
         let what = format!("read Secret {name}");
-        let found = call_api(BACKGROUND, what, secrets.get_opt(name)).await?;
+        let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
         if let Some(problem) = problem(found, &keys) {
             return Err(StepError::UserSecret {
                 field,
@@ -58,7 +59,7 @@ pub async fn expiries(
     let mut read = Vec::new();
     for place in supplied {
         let what = format!("read Secret {}", place.secret);
-        let found = call_api(BACKGROUND, what, secrets.get_opt(&place.secret)).await?;
+        let found = call_api(BACKGROUND, what, secrets.find(&place.secret)).await?;
         let foreign = found.filter(|found| !meta::is_own(cluster, &found.metadata));
         let expiry = foreign.and_then(|found| place.expiry(&found));
         read.extend(expiry.map(|expiry| (place.clone(), expiry)));

@@ -8,6 +8,7 @@ use crate::context::Context;
 use crate::k8s::call::{
     ApiError, CallPolicy, FAILOVER, MANAGER, call_api, call_hedged, write_hedged,
 };
+use crate::k8s::find::Find as _;
 use crate::key::Key;
 
 /// Reads the view object, if it exists.
@@ -17,7 +18,7 @@ pub async fn read(
     policy: CallPolicy,
 ) -> Result<Option<StandbyView>, ApiError> {
     let views: Api<StandbyView> = Api::namespaced(context.client.clone(), &key.namespace);
-    let found = call_hedged(policy, "read the StandbyView", || views.get_opt(&key.name)).await?;
+    let found = call_hedged(policy, "read the StandbyView", || views.find(&key.name)).await?;
     Ok(found.map(without_managed_fields))
 }
 
