@@ -150,6 +150,20 @@ pub fn pack_as_root(binary: &Path, path: &str, reference: &str, archive: &Path) 
     write(&image, archive)
 }
 
+/// The image has no `ld.so.cache`, through which the host's loader may have found a library.
+fn environment(image: &Image<'_>) -> Vec<String> {
+    let directories = image
+        .libraries
+        .iter()
+        .filter_map(|path| path.parent()?.to_str());
+    let search_path = directories.collect::<Vec<_>>().join(":");
+    let mut variables = vec!["PATH=/".to_owned()];
+    if !search_path.is_empty() {
+        variables.push(format!("LD_LIBRARY_PATH={search_path}"));
+    }
+    variables
+}
+
 /// Writes an image as an archive in the OCI layout, which `docker load` also reads.
 fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
     let layer = layer(image)?;
@@ -160,7 +174,7 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
         "config": {
             "User": image.user,
             "Entrypoint": [format!("/{}", image.path)],
-            "Env": ["PATH=/"],
+            "Env": environment(image),
             "WorkingDir": "/",
         },
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer_digest}")]},
