@@ -117,8 +117,7 @@ impl Store {
         Path::parse(path.trim_matches('/')).map_err(Error::configuration)
     }
 
-    /// Classifies an error of the library. For some requests, such as listings, the HTTP status is only in
-    /// its text.
+    /// Classifies an error of the library. For some requests, the HTTP status is only in its text.
     fn error(&self, doing: &str, name: &str, error: &object_store::Error) -> Error {
         use object_store::Error::{PermissionDenied, Unauthenticated};
         let text = error.to_string();

@@ -192,7 +192,7 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
     let (first, config) = certificate();
     let current = Arc::new(Mutex::new(config));
     let given = Arc::clone(&current);
-    let source: TlsSource = Arc::new(move || Arc::clone(&given.lock()));
+    let source: TlsSource = Arc::new(move |_| Arc::clone(&given.lock()));
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let url = listener.local_addr().unwrap().to_string();
     let shutdown = CancellationToken::new();

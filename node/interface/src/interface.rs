@@ -11,6 +11,7 @@ use bytes::Bytes;
 use prometheus::Registry;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
+use rustls::server::ClientHello;
 use standby_core::NodeId;
 use standby_store::engine::{Engine, FjallOptions};
 use standby_store::scrub::Scrubbable;
@@ -28,7 +29,7 @@ use crate::writer::OrderedReplication;
 pub type ServeError = Box<dyn Error + Send + Sync>;
 
 /// Returns the TLS configuration for each new connection, so that rotated certificates take effect.
-pub type TlsSource = Arc<dyn Fn() -> Arc<ServerConfig> + Send + Sync>;
+pub type TlsSource = Arc<dyn Fn(&ClientHello<'_>) -> Arc<ServerConfig> + Send + Sync>;
 
 /// Reports damage found in the state at run time. It does not return if the state can be rebuilt:
 /// the process exits, and the next start quarantines the state.

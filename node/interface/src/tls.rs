@@ -2,6 +2,7 @@
 
 pub mod certificate;
 pub mod expiry;
+mod key_exchange;
 mod lenient;
 mod mismatch;
 mod pem;
@@ -12,6 +13,7 @@ mod trust;
 mod verifier;
 mod version_1;
 
+pub use key_exchange::ServerConfigs;
 pub use lenient::{LenientLeaf, readable};
 pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};

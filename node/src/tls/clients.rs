@@ -14,7 +14,9 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, UnixTime};
-use standby_interface::tls::{ClientVerifier, PemError, PemFile, Trust, certificate};
+use standby_interface::tls::{
+    ClientVerifier, PemError, PemFile, ServerConfigs, Trust, certificate,
+};
 use standby_interface::{ClientIdentity, TlsSource};
 
 use crate::config::{ClientTls, ClientTlsOptions, Config};
@@ -47,7 +49,7 @@ struct Settings {
 struct Loaded {
     files: Files,
     at: Instant,
-    config: Arc<ServerConfig>,
+    configs: ServerConfigs,
     verifier: Option<Arc<ClientVerifier>>,
     /// `at` on the clock that certificates expire by.
     at_unix: UnixTime,
@@ -144,7 +146,7 @@ impl ClientPortTls {
     #[must_use]
     pub fn source(&self) -> TlsSource {
         let tls = self.clone();
-        Arc::new(move || Arc::clone(&tls.loaded().config))
+        Arc::new(move |hello| tls.loaded().configs.select(hello))
     }
 
     /// Who has `chain`, which a handshake has verified.
@@ -171,11 +173,11 @@ impl Settings {
 
     fn build(&self, files: Files) -> anyhow::Result<Loaded> {
         let certified = |(chain, key): &(PemFile, PemFile)| chain.with_key(key).map(Arc::new);
-        let certificates = ServerCertificates {
+        let certificates = Arc::new(ServerCertificates {
             node_name: self.node_name.clone(),
             cluster: files.cluster_pair.as_ref().map(certified).transpose()?,
             user: files.user_pair.as_ref().map(certified).transpose()?,
-        };
+        });
         let verifier = ClientVerifier::like_etcd(
             files.cluster_ca.as_ref().filter(|_| self.trusts_cluster),
             files.user_ca.as_ref(),
@@ -183,26 +185,29 @@ impl Settings {
             self.options.client_cert_allowed_hostname.clone(),
         )?
         .map(Arc::new);
-        let builder = ServerConfig::builder_with_provider(self.provider().into())
-            .with_protocol_versions(&self.options.versions())
-            .context("--cipher-suites has none for --tls-max-version")?;
-        let builder = match verifier.clone() {
-            Some(verifier) => builder.with_client_cert_verifier(verifier),
-            None => builder.with_no_client_auth(),
-        };
-        let mut config = builder.with_cert_resolver(Arc::new(certificates));
-        config.alpn_protocols = self.alpn.iter().map(|name| name.to_vec()).collect();
+        let configs = ServerConfigs::build(|provider| {
+            let builder =
+                ServerConfig::builder_with_provider(self.with_chosen_suites(provider).into())
+                    .with_protocol_versions(&self.options.versions())
+                    .context("--cipher-suites has none for --tls-max-version")?;
+            let builder = match verifier.clone() {
+                Some(verifier) => builder.with_client_cert_verifier(verifier),
+                None => builder.with_no_client_auth(),
+            };
+            let mut config = builder.with_cert_resolver(certificates.clone());
+            config.alpn_protocols = self.alpn.iter().map(|name| name.to_vec()).collect();
+            anyhow::Ok(config)
+        })?;
         Ok(Loaded {
             files,
             at: Instant::now(),
             at_unix: UnixTime::now(),
-            config: Arc::new(config),
+            configs,
             verifier,
         })
     }
 
-    fn provider(&self) -> CryptoProvider {
-        let mut provider = standby_interface::tls::ring_provider();
+    fn with_chosen_suites(&self, mut provider: CryptoProvider) -> CryptoProvider {
         if let Some(chosen) = &self.options.cipher_suites {
             let suites = &mut provider.cipher_suites;
             suites.retain(|suite| suite.tls13().is_some() || chosen.contains(suite));

@@ -203,8 +203,8 @@ impl Zeo {
             return Ok(None);
         };
         let config = tls::server_config(certificate, options.tls_key.as_deref(), ca);
-        let config = Arc::new(config.map_err(|error| error.to_string())?);
-        Ok(Some(Arc::new(move || Arc::clone(&config))))
+        let configs = config.map_err(|error| error.to_string())?;
+        Ok(Some(Arc::new(move |hello| configs.select(hello))))
     }
 }
 

@@ -101,5 +101,8 @@ impl OperatorTls {
 /// The operator's cryptography.
 #[expect(deprecated, reason = "ring is the only TLS provider")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    let mut provider = rustls::crypto::ring::default_provider();
+    // rustls would prefer P-384, which is much slower, and which nodes do not offer to us.
+    provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    Arc::new(provider)
 }

@@ -116,7 +116,10 @@ impl EndpointTls {
         // A connection that sends nothing takes no permit.
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream);
         let hello = timeout_at(deadline, hello).await??;
-        let accept = async { hello.into_stream_with((self.config)(), limit).await };
+        let accept = async {
+            let config = (self.config)(&hello.client_hello());
+            hello.into_stream_with(config, limit).await
+        };
         let stream = timeout_at(deadline, handshakes.run(accept)).await??;
         let (_, session) = stream.get_ref();
         let server_name = session.server_name().map(str::to_owned);

@@ -93,7 +93,7 @@ async fn final_status(mut body: h2::RecvStream) -> Status {
 async fn a_client_that_is_sent_back_to_its_relay_loses_its_watches_at_once_but_no_request() {
     let (trusted, config) = certificate();
     let tls = EndpointTls {
-        config: Arc::new(move || Arc::clone(&config)),
+        config: Arc::new(move |_| Arc::clone(&config)),
         identify: Arc::new(|_| ClientIdentity::default()),
         trust: standby_interface::tls::Trust::default(),
         allows_plaintext: false,

@@ -7,6 +7,7 @@ use p521::ecdsa::signature::Signer as _;
 use p521::ecdsa::signature::hazmat::PrehashVerifier;
 use p521::pkcs8::DecodePrivateKey as _;
 use ring::digest::{self, SHA256, SHA384, SHA512};
+use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
 use rustls::crypto::{CryptoProvider, KeyProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{
     AlgorithmIdentifier, InvalidSignature, PrivateKeyDer, SignatureVerificationAlgorithm,
@@ -27,7 +28,11 @@ const P521_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
     reason = "ring lacks post-quantum key exchange, but aws-lc would be a second C library to build"
 )]
 pub fn ring_provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+    CryptoProvider {
+        // A client sends a key share for the first, so that must be one that servers accept.
+        kx_groups: vec![X25519, SECP256R1, SECP384R1],
+        ..rustls::crypto::ring::default_provider()
+    }
 }
 
 /// Starts a client's settings with ring, for TLS 1.2 and 1.3.
@@ -42,14 +47,14 @@ pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
         .expect("ring supports the default versions")
 }
 
-/// Starts a server's settings with ring, for TLS 1.2 and 1.3.
+/// Starts the settings of a server whose clients are our own programs, for TLS 1.2 and 1.3.
 ///
 /// # Panics
 ///
 /// If ring lacks both versions.
 #[must_use]
 pub fn server_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
-    ServerConfig::builder_with_provider(Arc::new(ring_provider()))
+    ServerConfig::builder_with_provider(Arc::new(super::key_exchange::fast_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
 }

@@ -1,13 +1,16 @@
 use std::ffi::OsString;
 
 use clap::CommandFactory as _;
+use rustls::server::Acceptor;
 use rustls::version::{TLS12, TLS13};
 use rustls::{CipherSuite, ClientConfig, RootCertStore, SupportedProtocolVersion};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject as _;
 use standby_testkit::{Ca, Pair};
 use tempfile::TempDir;
-use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio::io::DuplexStream;
+use tokio_rustls::server::TlsStream;
+use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::*;
 use crate::tls::NODE_IDENTITY;
@@ -95,7 +98,7 @@ impl Client<'_> {
         let (near, far) = tokio::io::duplex(1 << 16);
         let name = self.name.try_into().unwrap();
         let dialed = TlsConnector::from(Arc::new(config)).connect(name, near);
-        let accepted = TlsAcceptor::from(server.source()()).accept(far);
+        let accepted = accept(server, far);
         let (_dialed, accepted) = tokio::try_join!(dialed, accepted).ok()?;
         let session = accepted.get_ref().1;
         let identity = server.identify(session.peer_certificates().unwrap_or_default());
@@ -105,6 +108,47 @@ impl Client<'_> {
     async fn identity(self, server: &ClientPortTls) -> Option<(Option<String>, bool)> {
         let (identity, _) = self.connect(server).await?;
         Some((identity.common_name, identity.is_node))
+    }
+}
+
+async fn accept(
+    server: &ClientPortTls,
+    stream: DuplexStream,
+) -> std::io::Result<TlsStream<DuplexStream>> {
+    let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let config = server.source()(&hello.client_hello());
+    hello.into_stream(config).await
+}
+
+#[tokio::test]
+async fn p384_is_used_only_with_a_client_that_has_no_faster_key_exchange() {
+    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+
+    let fixture = Fixture::new();
+    let server = fixture.load(STANDALONE).unwrap();
+    let mut roots = RootCertStore::empty();
+    let ca = CertificateDer::from_pem_slice(fixture.user.own.0.as_bytes());
+    roots.add(ca.unwrap()).unwrap();
+    for groups in [
+        &[X25519, SECP256R1, SECP384R1][..],
+        &[SECP256R1, SECP384R1],
+        &[SECP384R1],
+    ] {
+        let mut provider = standby_interface::tls::ring_provider();
+        provider.kx_groups = groups.to_vec();
+        let config = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots.clone())
+            .with_no_client_auth();
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let name = "db.example".try_into().unwrap();
+        let dialed = TlsConnector::from(Arc::new(config)).connect(name, near);
+        let (_dialed, accepted) = tokio::try_join!(dialed, accept(&server, far)).unwrap();
+        let session = accepted.get_ref().1;
+        let chosen = session.negotiated_key_exchange_group().unwrap();
+        assert_eq!(chosen.name(), groups[0].name());
+        assert_eq!(session.handshake_kind(), Some(rustls::HandshakeKind::Full));
     }
 }
 
@@ -236,10 +280,10 @@ fn sessions_are_forgotten_when_a_ca_expires() {
     assert!(!loaded.has_stale_sessions(UnixTime::now()));
 
     loaded.at_unix = UnixTime::since_unix_epoch(Duration::ZERO);
-    let before = Arc::clone(&loaded.config);
+    let before = Arc::clone(&loaded.configs.usual);
     *server.current.write() = Arc::new(loaded);
     server.reload().unwrap();
-    assert!(!Arc::ptr_eq(&before, &server.source()()));
+    assert!(!Arc::ptr_eq(&before, &server.loaded().configs.usual));
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use standby_interface::{
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 
 use super::limits::{ACCEPT_RETRY_MS, HOLD_MS, REDIRECT_DELAY_MS, REDIRECT_MS};
 use super::socket::{ClientSocket, SocketFlags};
@@ -202,7 +202,12 @@ impl Accepted {
             });
         };
         let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
-        let handshake = TlsAcceptor::from((tls.config)()).accept_with(self.stream, limit);
+        let handshake = async {
+            let hello =
+                LazyConfigAcceptor::new(rustls::server::Acceptor::default(), self.stream).await?;
+            let config = (tls.config)(&hello.client_hello());
+            hello.into_stream_with(config, limit).await
+        };
         let handshake = timeout(HANDSHAKE_TIMEOUT, handshake);
         match slot.eviction().run_until_cancelled(handshake).await? {
             Ok(Ok(stream)) => {

@@ -8,7 +8,7 @@ use rustls::ServerConfig;
 use rustls::pki_types::UnixTime;
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
-use standby_interface::tls::{ClientVerifier, PemError, PemFile};
+use standby_interface::tls::{ClientVerifier, PemError, PemFile, ServerConfigs};
 
 /// Reads the server's certificate and key, and the file or directory that authenticates clients.
 /// Without `key`, the certificate's file holds it.
@@ -16,18 +16,24 @@ pub(super) fn server_config(
     certificate: &Path,
     key: Option<&Path>,
     ca: &Path,
-) -> Result<ServerConfig, PemError> {
+) -> Result<ServerConfigs, PemError> {
     let chain = PemFile::read("--zeo-tls-cert", certificate)?;
     let key = key.map(|key| PemFile::read("--zeo-tls-key", key));
     let identity = chain.with_key(key.transpose()?.as_ref().unwrap_or(&chain))?;
     let verifier = ClientVerifier::like_runzeo("--zeo-tls-ca", ca)?;
     verifier.warn_of_expired_cas(UnixTime::now());
-    let mut config = standby_interface::tls::server_builder()
-        .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
-    // A session resumes without any verification, so it would outlast its certificate and its CA.
-    config.session_storage = Arc::new(NoServerSessionStorage {});
-    Ok(config)
+    let verifier = Arc::new(verifier);
+    let identity = Arc::new(SingleCertAndKey::from(identity));
+    ServerConfigs::build(|provider| {
+        let mut config = ServerConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()
+            .expect("ring supports the default versions")
+            .with_client_cert_verifier(verifier.clone())
+            .with_cert_resolver(identity.clone());
+        // A session resumes without any verification, so it would outlast its certificate and its CA.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        Ok(config)
+    })
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ fn no_session_is_kept_for_resumption() {
     let own = rcgen::generate_simple_self_signed([]).unwrap();
     let path = dir.path().join("both");
     std::fs::write(&path, own.signing_key.serialize_pem() + &own.cert.pem()).unwrap();
-    let config = server_config(&path, None, &path).unwrap();
+    let config = server_config(&path, None, &path).unwrap().usual;
     assert!(!config.session_storage.can_cache());
     assert!(!config.ticketer.enabled());
 }
