@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use standby_testkit::{ClusterSpec, LoopbackCluster, http};
+use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, http};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 
 use crate::support::{SMALL_SEGMENTS, binary};
@@ -55,8 +55,14 @@ async fn every_port_evicts_idle_connections_for_a_newcomer<W: Workload>() {
                 idle.push(TcpStream::connect(&address).await.expect("connect"));
             }
         }
+        let socket = TcpSocket::new_v4().expect("a socket");
+        if W::INTERFACE == Interface::Etcd && address == node.client_address() {
+            // When memory is short, this port admits only a few more from the flood's own address.
+            socket.bind(([127, 0, 0, 2], 0).into()).expect("bind");
+        }
+        let newcomer = socket.connect(address.parse().expect("an address")).await;
+        let mut newcomer = newcomer.expect("connect");
         // Every port answers this, if only with a TLS alert.
-        let mut newcomer = TcpStream::connect(&address).await.expect("connect");
         newcomer
             .write_all(b"GET /livez HTTP/1.1\r\nhost: a\r\n\r\n")
             .await
