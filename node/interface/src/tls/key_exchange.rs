@@ -6,11 +6,11 @@
 
 use std::sync::Arc;
 
+use rustls::ServerConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::server::ClientHello;
-use rustls::{NamedGroup, ServerConfig};
 
-use super::provider::ring_provider;
+use super::provider::{fast_provider, is_fast, ring_provider};
 
 /// The same settings of a server, without and with P-384.
 #[derive(Debug)]
@@ -39,15 +39,4 @@ impl ServerConfigs {
             Arc::clone(&self.with_p384)
         }
     }
-}
-
-/// ring without P-384 for the key exchange.
-pub(super) fn fast_provider() -> CryptoProvider {
-    let mut provider = ring_provider();
-    provider.kx_groups.retain(|group| is_fast(group.name()));
-    provider
-}
-
-fn is_fast(group: NamedGroup) -> bool {
-    matches!(group, NamedGroup::X25519 | NamedGroup::secp256r1)
 }

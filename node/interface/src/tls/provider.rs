@@ -15,8 +15,8 @@ use rustls::pki_types::{
 };
 use rustls::sign::{Signer, SigningKey, public_key_to_spki};
 use rustls::{
-    ClientConfig, ConfigBuilder, Error, ServerConfig, SignatureAlgorithm, SignatureScheme,
-    WantsVerifier,
+    ClientConfig, ConfigBuilder, Error, NamedGroup, ServerConfig, SignatureAlgorithm,
+    SignatureScheme, WantsVerifier,
 };
 
 const P521_SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
@@ -33,6 +33,17 @@ pub fn ring_provider() -> CryptoProvider {
         kx_groups: vec![X25519, SECP256R1, SECP384R1],
         ..rustls::crypto::ring::default_provider()
     }
+}
+
+/// ring without P-384 for the key exchange.
+pub(super) fn fast_provider() -> CryptoProvider {
+    let mut provider = ring_provider();
+    provider.kx_groups.retain(|group| is_fast(group.name()));
+    provider
+}
+
+pub(super) fn is_fast(group: NamedGroup) -> bool {
+    matches!(group, NamedGroup::X25519 | NamedGroup::secp256r1)
 }
 
 /// Starts a client's settings with ring, for TLS 1.2 and 1.3.
@@ -54,7 +65,7 @@ pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
 /// If ring lacks both versions.
 #[must_use]
 pub fn server_builder() -> ConfigBuilder<ServerConfig, WantsVerifier> {
-    ServerConfig::builder_with_provider(Arc::new(super::key_exchange::fast_provider()))
+    ServerConfig::builder_with_provider(Arc::new(fast_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default versions")
 }
