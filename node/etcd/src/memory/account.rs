@@ -143,13 +143,18 @@ impl Account {
             && usage.pressure() >= Pressure::Short
             && (usage.pressure() >= Pressure::Full || usage.lasting > usage.lasting_guaranteed())
             && !self.has_place.load(Relaxed)
-            && pool.ranking.lock().is_large(self.owner())
+            && self.is_of_large_owner()
         {
             let has_place = pool.places.take(usage.reserve);
             self.has_place.store(has_place, Relaxed);
             return has_place;
         }
         true
+    }
+
+    fn is_of_large_owner(&self) -> bool {
+        let mut ranking = self.pool.ranking.lock();
+        ranking.is_large(self.owner()) || ranking.take_redial(self.owner())
     }
 
     pub fn has_tenant(&self) -> bool {
@@ -171,7 +176,7 @@ impl Account {
             self.reconnect.raise(Limit::TenantShare);
             // A client that has got as far as a call does not back off, so its next connection must wait.
             if self.last_call.load(Relaxed) > 0 {
-                pool.ranking.lock().count_as_large(address);
+                pool.ranking.lock().expect_redial(address);
             }
         }
         &tenant.turns

@@ -401,6 +401,23 @@ fn clients_that_reconnect_settle_and_lock_no_other_out() {
 }
 
 #[test]
+fn a_tenant_that_is_turned_away_holds_up_one_connection_of_its_address() {
+    let mut node = Node::new(2, 0);
+    let noisy = reconnecting(1, ONE_WATCH);
+    node.waiting = vec![(noisy, 0); 2_500];
+    node.await_calm();
+    node.waiting.clear();
+    node.pass();
+    while let Ok(client) = node.arrive(noisy) {
+        node.clients.push(client);
+    }
+    assert!(matches!(node.arrive(noisy), Err(Delay::NoPlace)));
+    let neighbor = node.memory.open_account();
+    neighbor.address.set([127, 0, 0, 1].into()).unwrap();
+    assert!(neighbor.take_place());
+}
+
+#[test]
 fn a_crowd_that_redials_at_staggered_times_locks_no_other_address_out() {
     let mut node = Node::new(0, 0);
     node.waiting = vec![(reconnecting(1, ONE_WATCH), 0); 2_500];
