@@ -161,7 +161,7 @@ pub const STARVED_AFTER: Duration = Duration::from_secs(5);
 /// The most connections that a starved relay moves: those that nodes move within [`GRADUAL_STOP_MS`] at
 /// their usual pace.
 pub const BYPASS_CONNECTIONS_MAX: usize = 3_000;
-/// How long after a crowd a starved relay still keeps its clients. The reading of a shortage takes this long to decay.
+/// How long after a crowd a starved relay still keeps its clients. The reading of a shortage has decayed by then.
 pub const BYPASS_AFTER_CROWD: Duration = Duration::from_secs(20);
 /// The time for two failed readiness probes and for the Service's update. Clients that moved sooner could
 /// return to the relay.

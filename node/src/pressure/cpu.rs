@@ -19,9 +19,9 @@ const DELAYED_MIN: u64 = 500;
 const STARVED_FACTOR: u64 = 4;
 /// A process that gets this many millicores is not starved.
 const STARVED_BELOW: u64 = 500;
-/// Starvation is over after this many readings without it. It must end before the hosts' busy readings
-/// leave the window, or the operator would take a past rush on all hosts for a fault of this one.
-/// The margin allows for nodes that read and report at different moments.
+/// Starvation is over once this many readings of the window are without it. It must end before the hosts'
+/// busy readings leave the window, or the operator would take a past rush on all hosts for a fault of this
+/// one. The margin allows for nodes that read and report at different moments.
 const STARVED_ENDS_AFTER: usize = PRESSURE_WINDOW - 3;
 
 #[derive(Debug, Default)]
@@ -31,7 +31,7 @@ pub(super) struct CpuMeter {
     used: VecDeque<u64>,
     throttled: Lasted,
     starved: Lasted,
-    readings_since_starved: usize,
+    was_starved: VecDeque<bool>,
 }
 
 impl CpuMeter {
@@ -56,11 +56,9 @@ impl CpuMeter {
         self.throttled.record(exhausted >= DELAYED_MIN, elapsed);
         let is_starved = used < STARVED_BELOW && waiting >= DELAYED_MIN.max(STARVED_FACTOR * used);
         self.starved.record(is_starved, elapsed);
-        if is_starved {
-            self.readings_since_starved = 0;
-        } else if self.readings_since_starved + 1 < STARVED_ENDS_AFTER {
-            self.readings_since_starved += 1;
-        } else {
+        push(&mut self.was_starved, is_starved);
+        let calm_readings = self.was_starved.iter().filter(|starved| !**starved);
+        if !is_starved && calm_readings.count() >= STARVED_ENDS_AFTER {
             self.starved = Lasted::default();
         }
         push(&mut self.used, used);

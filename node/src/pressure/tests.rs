@@ -149,6 +149,16 @@ fn a_shortage_fades_before_its_host_counts_as_idle() {
 }
 
 #[test]
+fn a_late_reading_does_not_prolong_a_past_shortage() {
+    let (starved, calm) = ([40, 960, 0, 0], [40, 0, 0, 1_900]);
+    for late in 0..9 {
+        let mut seconds = [&[starved; 60][..], &[calm; 10]].concat();
+        seconds[60 + late] = starved;
+        assert_eq!(cpu_after(seconds).starved_for_us, 0, "{late}");
+    }
+}
+
+#[test]
 fn starvation_adds_up_across_short_lulls() {
     let (starved, calm) = ([[40, 960, 0, 0]; 8], [[40, 0, 0, 1_900]; 4]);
     let cpu = cpu_after([&starved[..], &calm, &starved, &calm].concat());
