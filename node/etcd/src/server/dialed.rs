@@ -4,6 +4,8 @@
 //! relay, a load balancer or a forwarded port, the nodes' addresses may be worse or unreachable. So the
 //! list repeats the client's own address. Only that client gets it, so a false one misleads no other.
 
+use std::net::IpAddr;
+
 use http::Request;
 use http::header::HOST;
 use http::uri::{Authority, Uri};
@@ -45,6 +47,8 @@ impl Dialed {
     ///
     /// Some older Go clients send no port. The port of the Services is then the best guess. It
     /// can be wrong, and the host can be a mere name for TLS, so such a client also gets `advertised`.
+    /// On loopback there is no guess: a forwarded port has any number, and a local etcd often has this
+    /// one, and would take the client's writes.
     pub(crate) fn urls(&self, members: &[MemberInfo], advertised: &str) -> Option<String> {
         let host = self.0.host();
         for member in members {
@@ -62,9 +66,15 @@ impl Dialed {
             }
             Some(port) => url(port),
             None if is_relay => url(SERVICE_PORT),
+            None if is_loopback(host) => return None,
             None => format!("{},{advertised}", url(SERVICE_PORT)),
         })
     }
+}
+
+fn is_loopback(host: &str) -> bool {
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
 }
 
 /// Whether `authority` is the member's URL, its name, or its name in the headless Service.
@@ -107,6 +117,10 @@ mod tests {
             ("db-1.example.org:1", Some("https://db-1.example.org:1")),
             ("db-relay", Some("https://db-relay:2379")),
             ("lb.example.org", Some(with_guess)),
+            ("localhost:12379", Some("https://localhost:12379")),
+            ("localhost", None),
+            ("127.0.0.1", None),
+            ("[::1]", None),
         ] {
             let urls = urls(authority, "https://[fd00::1]:2380");
             assert_eq!(urls.as_deref(), expected, "{authority}");
