@@ -106,7 +106,7 @@ struct Bench<'a> {
     progress: &'a Progress,
     results: Results,
     /// One for each limited process. They are removed when the benchmark ends.
-    cgroups: RefCell<Vec<Cgroup>>,
+    cgroups: RefCell<BTreeMap<String, Cgroup>>,
 }
 
 /// The largest number of objects for which `copies` copies fit in `free_bytes`. Each copy needs a
@@ -175,15 +175,18 @@ impl Bench<'_> {
         Ok(wanted.min(fitting))
     }
 
-    /// Has the kernel enforce the memory limit on a process.
+    /// Has the kernel enforce the memory limit on a process. Those with the same `name` share it, so that
+    /// the page cache that one has filled counts for the next.
     fn limit(&self, name: &str, pid: Option<u32>) -> Result<()> {
         let pid = pid.with_context(|| format!("{name} is not running"))?;
         self.progress
             .println(&format!("  {name} has the PID {pid}"));
         if !self.options.no_cgroup {
-            let cgroup = Cgroup::with_memory(MEMORY_LIMIT_BYTES)?;
-            cgroup.add(pid)?;
-            self.cgroups.borrow_mut().push(cgroup);
+            let mut cgroups = self.cgroups.borrow_mut();
+            if !cgroups.contains_key(name) {
+                cgroups.insert(name.to_owned(), Cgroup::with_memory(MEMORY_LIMIT_BYTES)?);
+            }
+            cgroups[name].add(pid)?;
         }
         Ok(())
     }
