@@ -2,22 +2,20 @@
 //! up with Kamaji's calls, and one with a password stay confined to their prefixes through a killed
 //! primary. The root password can be rotated, and appears in no object or log.
 
-use std::fmt::Debug;
-
-use etcd_client::{Client, ConnectOptions, DeleteOptions, GetOptions, Permission, UserAddOptions};
+use etcd_client::{Client, DeleteOptions, GetOptions};
 use kube::ResourceExt;
-use serde_json::{Value, json};
+use serde_json::json;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
-use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
-use standby_e2e::limits::{
-    CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, LONG_PUT_TIMEOUT, POD_REPLACED_TIMEOUT,
-};
+use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use standby_testkit::Ca;
-use standby_workload::Target;
 
 use crate::runner::TestEnv;
+use crate::support::auth::{
+    add_tenant, certify, connect, expect_error, store_secret, try_connect, unexpected,
+};
 
 const OPTIONS: &str = "  tls: {clientCASecret: {name: tenant-ca}}
   etcd: {auth: {rootPasswordSecret: {name: root}}}
@@ -64,49 +62,6 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     rotate_root_password(env, &db).await
 }
 
-pub(super) fn unexpected(error: impl Debug) -> Error {
-    Error::Unexpected(format!("{error:?}"))
-}
-
-fn expect_error<T>(result: std::result::Result<T, impl Debug>, text: &str) -> Result<()> {
-    let seen = result.map_or_else(|error| format!("{error:?}"), |_| "success".to_owned());
-    ensure(seen.contains(text), || format!("not {text:?}: {seen}"))
-}
-
-/// `target`, with a client certificate of `ca` for the user `name`.
-pub(super) fn certify(ca: &Ca, target: &Target, name: &str) -> Result<Target> {
-    let mut target = target.clone();
-    let tls = target.tls.as_mut().ok_or_else(|| unexpected("no TLS"))?;
-    (tls.certificate, tls.key) = ca.issue(rand::random(), name, &[]);
-    Ok(target)
-}
-
-pub(super) async fn store_secret(env: &TestEnv, name: &str, data: Value) -> Result<()> {
-    let metadata = json!({"name": name, "namespace": env.namespace});
-    let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
-    secret["stringData"] = data;
-    let api = &env.cluster.api;
-    api.apply_text(&secret.to_string()).await.map(drop)
-}
-
-async fn try_connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
-    let mut options = ConnectOptions::new().with_timeout(LONG_PUT_TIMEOUT);
-    if let Some((name, password)) = user {
-        options = options.with_user(name, password);
-    }
-    let mut client = target.client(options).await?;
-    client.status().await?;
-    Ok(client)
-}
-
-pub(super) async fn connect(target: &Target, user: Option<(&str, &str)>) -> Result<Client> {
-    poll_until("a connection", POD_REPLACED_TIMEOUT, async || {
-        let connected = try_connect(target, user).await;
-        connected.map_err(|error| format!("{error:?}"))
-    })
-    .await
-}
-
 /// Sends requests with the cluster's own client certificate, which names no user, to every pod from
 /// its start until all of them enforce auth.
 async fn expect_auth_from_the_start(db: &Database<'_>) -> Result<()> {
@@ -135,27 +90,6 @@ async fn expect_auth_from_the_start(db: &Database<'_>) -> Result<()> {
         },
     )
     .await?
-}
-
-/// The calls of Kamaji's etcd driver, in its order.
-pub(super) async fn add_tenant(
-    admin: &mut Client,
-    name: &str,
-    password: Option<&str>,
-) -> Result<()> {
-    expect_error(admin.user_get(name).await, "user name not found")?;
-    let options = password
-        .is_none()
-        .then(|| UserAddOptions::new().with_no_pwd());
-    admin
-        .user_add(name, password.unwrap_or(""), options)
-        .await?;
-    expect_error(admin.role_get(name).await, "role name not found")?;
-    admin.role_add(name).await?;
-    let prefix = Permission::read_write(format!("/{name}/")).with_prefix();
-    admin.role_grant_permission(name, prefix).await?;
-    admin.user_grant_role(name, name).await?;
-    Ok(())
 }
 
 async fn remove_tenant(admin: &mut Client, name: &str) -> Result<()> {

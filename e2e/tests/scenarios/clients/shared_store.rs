@@ -22,8 +22,8 @@ use standby_e2e::manual::example;
 use standby_testkit::Ca;
 use tokio::process::{Child, Command};
 
-use super::auth_tenants::{add_tenant, certify, connect, store_secret, unexpected};
 use crate::runner::TestEnv;
+use crate::support::auth::{add_tenant, certify, connect, store_secret, unexpected};
 use crate::support::backups::{self, Store};
 
 pub const TIMEOUT: Duration = Duration::from_mins(20);

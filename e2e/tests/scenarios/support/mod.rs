@@ -1,5 +1,6 @@
 //! What several tests share.
 
+pub mod auth;
 pub mod backups;
 pub mod busybox;
 pub mod cert_manager;
