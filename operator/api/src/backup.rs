@@ -47,10 +47,10 @@ pub const BACKUP_ROWS_MAX: usize = 20;
 pub struct Backup {
     /// Where backups are stored.
     pub store: Store,
-    /// What a new cluster does if the store has backups under its namespace and name. Empty: it
-    /// ignores them, and warns. RestoreIfPresent: it restores the latest state, and uses
-    /// spec.bootstrap or starts empty only if there are none. Retained PVCs win over both. Defaults
-    /// to Empty.
+    /// What a new cluster without spec.bootstrap does if the store has backups under its namespace
+    /// and name. RestoreIfPresent: it restores the latest state, and starts empty only if there are
+    /// none. Empty: it ignores them, and warns. Retained PVCs win over both. Defaults to
+    /// RestoreIfPresent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "OnCreate")]
     pub on_create: Option<OnCreate>,

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Deletion {
     /// They are deleted with the cluster.
-    #[default]
     Delete,
     /// They are kept.
+    #[default]
     Retain,
 }
 

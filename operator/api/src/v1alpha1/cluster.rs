@@ -347,8 +347,9 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-    /// What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain:
-    /// they are kept, and a new cluster with the same name adopts them.
+    /// What happens to the PVCs and the CAs when the cluster is deleted. Retain: they are kept, and
+    /// a new cluster with the same name adopts them. Delete: they are deleted too. The PVC of a node
+    /// that is removed from a running cluster is deleted in either case.
     #[serde(default)]
     pub deletion_policy: Deletion,
 }
