@@ -8,6 +8,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use standby_archive::Stamp;
 use standby_control::features;
 use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
+use standby_core::replica::Input;
 use standby_core::{Epoch, Index, LogOutline, Position};
 use standby_interface::LEVEL_2;
 use standby_store::log::LogError;
@@ -24,7 +25,9 @@ use crate::limits::{
 };
 use crate::peers::connection::{CloseReason, Progress, Snapshot};
 use crate::peers::wire as peer;
-use crate::replication::{Registration, Shared, SubscriberInfo, Superseded, Tail, unix_ms};
+use crate::replication::{
+    Command, Registration, Shared, SubscriberInfo, Superseded, Tail, unix_ms,
+};
 use crate::tls::CertifiedSite;
 
 /// Tells a peer why it is not served.
@@ -190,7 +193,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             self.send_stamp(&offer.log, probed).await?;
         }
         for action in actions {
-            self.execute(action).await?;
+            self.execute(action, offer.epoch).await?;
         }
         if let Some(registration) = &self.registration {
             registration.update(|info| {
@@ -215,7 +218,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
         Ok(())
     }
 
-    async fn execute(&mut self, action: Action) -> Result<(), CloseReason> {
+    async fn execute(&mut self, action: Action, own_epoch: Epoch) -> Result<(), CloseReason> {
         match action {
             Action::Send(reply) => return self.send(wire::encode_reply(reply)).await,
             Action::Stream { start } => {
@@ -229,7 +232,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                 self.sending = Sending::Snapshot(Snapshot::AwaitingCursor { at_least });
                 return self.send(wire::encode_cursor_wanted()).await;
             }
-            Action::Superseded(epoch) => self.record_superseded(epoch),
+            Action::Superseded(epoch) => self.record_superseded(epoch, own_epoch),
             Action::Close => return Err("the request was answered".into()),
         }
         Ok(())
@@ -250,7 +253,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
     }
 
     /// Only a site can supersede this one; a node of the same cluster gets its views otherwise.
-    fn record_superseded(&self, epoch: Epoch) {
+    fn record_superseded(&self, epoch: Epoch, own_epoch: Epoch) {
         let Some(site) = self.site else { return };
         let feed = self.context.feed();
         let announced = Superseded {
@@ -259,6 +262,12 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             site: site.name.clone(),
         };
         let mut known = feed.superseded_by.lock();
+        // Every further write would be lost, and the operator may be paused or down. The lock keeps a
+        // report from showing the step-down without its cause.
+        if announced.may_take_over {
+            self.context
+                .send(Command::Input(Input::StepDown(own_epoch)));
+        }
         if known.as_ref() < Some(&announced) {
             tracing::warn!(site = site.name, %epoch, "another site has started a new history");
             *known = Some(announced);

@@ -123,9 +123,8 @@ pub struct Feed {
 }
 
 /// A site that may subscribe to the feed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct FeedSite {
     /// Name of the site: at most 15 of a-z, 0-9 and -, starting with a letter.
     #[schemars(
@@ -134,9 +133,14 @@ pub struct FeedSite {
     )]
     pub name: String,
     /// Whether this cluster stops accepting writes when the site reports that it was promoted by
-    /// force. Any holder of the site's certificate can then stop this cluster.
-    #[serde(default)]
+    /// force. Any holder of the site's certificate can then stop this cluster. If false, both sites
+    /// accept writes after such a promotion, and those of one are lost.
+    #[serde(default = "may_take_over_default")]
     pub may_take_over: bool,
+}
+
+fn may_take_over_default() -> bool {
+    true
 }
 
 /// The site that a replica cluster copies.

@@ -17,7 +17,7 @@ pub const HOME_SITE: &str = "home";
 
 /// A manifest with two nodes and a feed for the other site.
 pub fn home_manifest() -> String {
-    let sites = format!("[{{name: {REMOTE_SITE}, mayTakeOver: true}}]");
+    let sites = format!("[{{name: {REMOTE_SITE}}}]");
     let feed = format!("  feed: {{serviceType: NodePort, sites: {sites}}}\n");
     manifest("db").replace("instances: 3", "instances: 2") + &feed
 }

@@ -194,6 +194,11 @@ async fn sites_switch_without_a_resync_and_a_forced_promotion_supersedes<W: Work
         (&*by.site, by.epoch, by.may_take_over),
         ("a", epoch.0, true)
     );
+    // No operator has reacted to the report.
+    let stopped = b.wait(0, "a step-down", |report| {
+        report.role() == v1::Role::SteppedDown
+    });
+    stopped.await.expect("site b accepts no more writes");
 
     restart_as(&mut b, true).await;
     wait_failure(&b, FeedFailure::Diverged, "left untouched").await;

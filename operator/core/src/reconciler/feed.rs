@@ -103,10 +103,9 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
         let replica_of = sites.replica_of.as_ref().filter(|_| is_own && are_used);
         replica_of.map_or_default(|upstream| upstream.endpoints.clone())
     };
-    let archiver = (observation.cluster.is_archived && !never_promoted).then(|| {
-        let mut site = FeedSite::default();
-        backup::SITE.clone_into(&mut site.name);
-        site
+    let archiver = (observation.cluster.is_archived && !never_promoted).then(|| FeedSite {
+        name: backup::SITE.to_owned(),
+        may_take_over: false,
     });
     FeedConfig {
         never_promoted,

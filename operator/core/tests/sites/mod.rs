@@ -38,10 +38,7 @@ impl World {
     fn new() -> Self {
         let feeding = |other: &str| {
             let mut site = Sim::create(3, 5);
-            site.set_field(
-                "feed",
-                json!({"sites": [{"name": other, "mayTakeOver": true}]}),
-            );
+            site.set_field("feed", json!({"sites": [{"name": other}]}));
             site
         };
         let mut world = Self {

@@ -184,9 +184,10 @@ fn losses_add_up_across_sites() {
 }
 
 #[test]
-fn a_site_without_may_take_over_cannot_stop_the_home() {
+fn a_site_that_may_not_take_over_cannot_stop_the_home() {
     let mut world = World::new();
-    world.a.set_field("feed", json!({"sites": [{"name": "b"}]}));
+    let feed = json!({"sites": [{"name": "b", "mayTakeOver": false}]});
+    world.a.set_field("feed", feed);
     world.force_b();
     world.linked = true;
     world.settle();
