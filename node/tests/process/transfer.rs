@@ -419,6 +419,10 @@ fn an_import_into_a_data_directory_stays_in_progress_until_it_is_ended() {
             .unwrap_err()
             .contains("import is in progress")
     );
+    let refused = run("export out.fs").unwrap_err();
+    assert!(refused.contains("--allow-incomplete"), "{refused}");
+    assert!(!workspace.path("out.fs").exists());
+    run("export out.fs --allow-incomplete").unwrap();
     assert!(run("end-import").unwrap().contains("ended the import"));
     assert!(run("pack --dry-run").unwrap().contains("would remove"));
     assert!(run("pack").unwrap_err().contains("needs --server"));

@@ -185,6 +185,8 @@ impl Error {
                 TransferError::OtherHistory(_)
                 | TransferError::OtherDatabase(_)
                 | TransferError::OtherWriter
+                | TransferError::SourceInUse(_)
+                | TransferError::ImportInProgress
                 | TransferError::CannotAppend { .. },
             ) => 4,
             Self::WaitTimeout { .. } => 5,

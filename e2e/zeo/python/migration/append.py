@@ -49,7 +49,8 @@ def refusals(target: Target) -> None:
     target.run(APPEND).fails("no such file")
     with closing(edited(open_file())) as old:
         put(old, logo=None)
-        target.run("import Data.fs").succeeds()
+        target.run("import Data.fs --keep-open").succeeds()
+        target.run("end-import").succeeds()
         refused("has it open")
         old.pack()
     refused("check --blob-dir", "--blob-dir elsewhere")

@@ -41,7 +41,7 @@ def commits_but_not_aborts(target: Target) -> None:
     db.undo(db.undoLog()[0]["id"])
     transaction.commit()
     db.close()
-    assert "still running" not in importer.finish()
+    importer.finish()
     target.assert_equals_file()
     target.run("pack").succeeds()
 
@@ -52,7 +52,8 @@ def changed_source(target: Target) -> None:
     db.pack()
     importer.fails("was packed")
     edit(db, 3)
-    assert "still running" in target.follow().finish()
+    target.run("import Data.fs").fails("still has Data.fs open")
+    target.follow("--keep-open").finish()
     assert state(target.client()) == state(db.storage)
     importer = target.follow()
     os.truncate("Data.fs", 4)
@@ -71,7 +72,8 @@ def changed_target(target: Target) -> None:
 def undo_of_what_the_target_collected(target: Target) -> None:
     db = edited(open_file())
     put(db, logo=None)
-    target.run("import Data.fs").succeeds()
+    target.run("import Data.fs --keep-open").succeeds()
+    target.run("end-import").succeeds()
     target.client().pack()
     importer = target.follow()
     db.undo(db.undoLog()[0]["id"])

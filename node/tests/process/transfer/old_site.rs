@@ -1,12 +1,16 @@
 //! Mistakes with the files of an old site, and an old site whose clock went back.
 
-use std::fs;
+use std::fs::{self, File};
 
+use rustix::process::{Pid, Signal, kill_process};
 use standby_zeo_protocol::datafs::{Record, Transaction};
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::blob_path;
+use standby_zeo_transfer::{Client, ClientOptions, Import, ImportOptions, TransferError};
 
-use super::{History, Workspace, blobs};
+use super::{History, Workspace, await_output, blobs, generated};
+use crate::support::start;
+use crate::zeo::client::Zeo;
 
 const BLOB: Oid = Oid(1);
 
@@ -52,6 +56,89 @@ fn site(numbers: &[u64]) -> Workspace {
 }
 
 const IN_PLACE: &str = "import Data.fs --blob-dir blobs --data-dir data --zeo-blob-dir blobs";
+
+/// Takes the lock that the site's server holds.
+fn start_old_server(workspace: &Workspace) -> File {
+    let lock = File::create(workspace.path("Data.fs.lock")).expect("a file");
+    lock.lock().expect("the lock");
+    lock
+}
+
+#[test]
+fn the_file_of_a_running_site_is_imported_only_if_another_run_follows() {
+    let workspace = site(&[10, 11]);
+    std::os::unix::fs::symlink("Data.fs", workspace.path("Link.fs")).unwrap();
+    let server = start_old_server(&workspace);
+    for file in ["Data.fs", "Link.fs"] {
+        let error = workspace.run(&IN_PLACE.replace("Data.fs", file));
+        assert!(error.unwrap_err().contains("--keep-open"), "{file}");
+        assert!(!workspace.path("data").exists());
+    }
+    workspace.run(&format!("{IN_PLACE} --keep-open")).unwrap();
+    server.unlock().unwrap();
+    workspace.run(IN_PLACE).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_import_that_follows_does_not_end_while_the_old_server_runs() {
+    let workspace = site(&[10, 11]);
+    let _server = start_old_server(&workspace);
+    let log = workspace.path("log");
+    let command = workspace.command(&format!("{IN_PLACE} --follow"));
+    let mut import = tokio::process::Command::from(command)
+        .stderr(File::create(&log).unwrap())
+        .kill_on_drop(true)
+        .spawn()
+        .unwrap();
+    await_output(&log, "caught up", 1).await;
+    let pid = Pid::from_raw(import.id().unwrap().cast_signed()).unwrap();
+    kill_process(pid, Signal::USR1).unwrap();
+    await_output(&log, "still has Data.fs open", 1).await;
+    assert!(!import.wait().await.unwrap().success());
+    let ended = workspace.run("end-import --data-dir data --zeo-blob-dir blobs");
+    assert!(ended.unwrap().contains("ended the import"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_starts_during_an_import_has_no_commit_left_behind() {
+    let (cluster, workspace) = (start::<Zeo>(1).await, Workspace::new());
+    let history = generated(4);
+    workspace.write("Data.fs", &history[..2]);
+    workspace.write("Later.fs", &history);
+    let options = ImportOptions {
+        file: workspace.path("Data.fs"),
+        ..ImportOptions::default()
+    };
+    let [first, second] = [(); 2].map(|()| Import::check(&options).unwrap());
+    let address = cluster.node(0).client_address();
+    let client = Client::connect(address, &ClientOptions::default()).await;
+    let mut client = client.unwrap();
+
+    let server = start_old_server(&workspace);
+    fs::copy(workspace.path("Later.fs"), &options.file).unwrap();
+    let refused = first.run(&mut client).await;
+    assert!(
+        matches!(refused, Err(TransferError::SourceInUse(_))),
+        "{refused:?}"
+    );
+    server.unlock().unwrap();
+    let summary = second.run(&mut client).await.unwrap();
+    assert_eq!(summary.last, history[3].0.tid);
+}
+
+#[test]
+fn encrypted_records_without_any_blob_are_imported_only_on_request() {
+    let workspace = Workspace::new();
+    let mut history = revisions(&[10]);
+    history[0].1.get_mut(&BLOB).unwrap().data = Some(".eencrypted".into());
+    workspace.write("Data.fs", &history);
+    let import = "import Data.fs --data-dir data";
+    let error = workspace.run(import).unwrap_err();
+    assert!(error.contains("no blob was found"), "{error}");
+    workspace
+        .run(&format!("{import} --allow-missing-blobs"))
+        .unwrap();
+}
 
 #[test]
 fn transactions_that_are_out_of_order_are_imported_whole_on_request() {

@@ -37,6 +37,26 @@ pub enum TransferError {
         .0.display()
     )]
     SourceReplaced(PathBuf),
+    /// An import would end although the old server can still commit.
+    #[error(
+        "a server still has {} open, and its later commits would be left behind. Stop it, and run \
+         the import again. While it runs, --follow or --keep-open imports what it has so far",
+        .0.display()
+    )]
+    SourceInUse(PathBuf),
+    /// A storage wrapper hides which records need a blob, and the directory has none.
+    #[error(
+        "no blob was found in {}, and a storage wrapper hides which records need one; check \
+         --blob-dir, or pass --allow-missing-blobs if the database has no blobs",
+        .0.display()
+    )]
+    NoBlobFound(PathBuf),
+    /// The source of an export is the target of an unfinished import.
+    #[error(
+        "an import is in progress, so the export could lack transactions; finish the import, or \
+         pass --allow-incomplete to export what has arrived"
+    )]
+    ImportInProgress,
     /// The target of an import has a transaction from elsewhere.
     #[error(
         "another client wrote to the target during the import. Stop that client. If it was a \

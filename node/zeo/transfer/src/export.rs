@@ -42,6 +42,10 @@ pub struct ExportOptions {
     #[arg(long)]
     pub allow_missing_blobs: bool,
 
+    /// Export a database whose import is still in progress.
+    #[arg(long)]
+    pub allow_incomplete: bool,
+
     /// Leave out the records, blobs and transaction metadata that the server cannot read, and list
     /// them. An object whose newest record is damaged gets the one before.
     #[arg(long)]
@@ -103,6 +107,9 @@ impl Export {
         let path = self.options.file.clone();
         let last = client.last_transaction().await?;
         let remote = Remote::describe(client).await?;
+        if remote.importing && !self.options.allow_incomplete {
+            return Err(TransferError::ImportInProgress);
+        }
         let mut progress = Progress::start("exporting", remote.size, self.options.quiet);
         let mut writer = self.writer(client).await?;
         let mut history = History::open(client, self.summary.last.next(), last).await?;

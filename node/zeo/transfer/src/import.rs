@@ -32,7 +32,8 @@ use source::{Blob, Source};
 #[derive(Debug, Clone, Default, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct ImportOptions {
-    /// The FileStorage file, usually Data.fs. It is only read.
+    /// The FileStorage file, usually Data.fs. It is only read. Its server must be stopped before the
+    /// import can end.
     pub file: PathBuf,
 
     /// The file's blob directory, in the bushy or lawn layout. Default: FILE.blobs.
@@ -70,13 +71,20 @@ pub struct ImportOptions {
     pub follow: bool,
 
     /// Leave the import in progress because another run follows. Commits and packs are refused
-    /// until a run without this flag succeeds.
+    /// until a run without this flag succeeds. The old server may run meanwhile.
     #[arg(long)]
     pub keep_open: bool,
 
     /// Do not show progress.
     #[arg(short, long)]
     pub quiet: bool,
+}
+
+impl ImportOptions {
+    /// Whether the old server may be running when the import begins.
+    fn expects_commits(&self) -> bool {
+        self.follow || self.keep_open
+    }
 }
 
 /// A file that was checked completely and can be imported.
@@ -112,6 +120,9 @@ impl Import {
     /// Reads the whole file and looks for every blob. Nothing is written.
     pub fn check(options: &ImportOptions) -> Result<Self, TransferError> {
         let mut source = Source::open(options)?;
+        if !options.expects_commits() && !options.add_blobs {
+            source.check_no_writer()?;
+        }
         let total_bytes = source.check(options.quiet)?;
         // The summary repeats this, but by then only a new database can undo it.
         for warning in source
@@ -200,6 +211,7 @@ impl Import {
         if self.options.follow {
             self.follow(client).await?;
         }
+        self.last_round(client).await?;
         self.completed = Some(self.summary.last);
         Ok(())
     }

@@ -65,6 +65,10 @@ pub(crate) const PACK_TIMEOUT: Duration = Duration::from_hours(24);
 /// How often an import that follows its file looks for new transactions.
 pub(crate) const FOLLOW_POLL: Duration = Duration::from_millis(100);
 
+/// How long the end of an import waits for an old server that is stopping. After a refusal, the next
+/// run compares the whole database while the site is down.
+pub(crate) const SERVER_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// An import has caught up once a round of new transactions takes no longer than this.
 pub(crate) const CAUGHT_UP: Duration = Duration::from_secs(1);
 

@@ -17,7 +17,7 @@ use crate::{Client, ClientError};
 pub struct Remote {
     /// The size of the database in bytes.
     pub size: u64,
-    importing: bool,
+    pub(crate) importing: bool,
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
     pub packed: Option<Tid>,
     pub(crate) has_blobs: bool,

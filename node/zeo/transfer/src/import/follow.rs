@@ -9,16 +9,17 @@
 
 use std::io::{self, Write as _};
 
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Import, check_sole_writer};
 use crate::limits::{
-    CAUGHT_UP, FOLLOW_POLL, PROGRESS_INTERVAL, SMALL_ROUND_BYTES, TIMEOUT, TRANSFER_TIMEOUT,
+    CAUGHT_UP, FOLLOW_POLL, PROGRESS_INTERVAL, SERVER_STOP_TIMEOUT, SMALL_ROUND_BYTES, TIMEOUT,
+    TRANSFER_TIMEOUT,
 };
 use crate::{Client, TransferError};
 
 impl Import {
-    /// Imports new transactions in rounds. The last round begins after the signal to finish.
+    /// Imports new transactions in rounds, until the signal to finish.
     pub(super) async fn follow(&mut self, client: &mut Client) -> Result<(), TransferError> {
         let mut caught_up = false;
         let mut reported_at = Instant::now();
@@ -50,11 +51,20 @@ impl Import {
                 ));
             }
         }
-        // Before the round, because a server that is stopping may still commit.
-        if self.source.has_writer() {
-            let warning =
-                "the old server was still running; whatever it commits from now on is not imported";
-            self.summary.warnings.push(warning.to_owned());
+        Ok(())
+    }
+
+    /// Imports what was committed since the file was last read. Unless another run follows, the old
+    /// server must have stopped before, because one that is stopping may still commit.
+    pub(super) async fn last_round(&mut self, client: &mut Client) -> Result<(), TransferError> {
+        let deadline = Instant::now() + SERVER_STOP_TIMEOUT;
+        while !self.options.keep_open
+            && let Err(error) = self.source.check_no_writer()
+        {
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            sleep(FOLLOW_POLL).await;
         }
         self.round(client).await?;
         self.source.check_not_replaced()

@@ -54,7 +54,7 @@ pub(super) async fn add(
     remote: &Remote,
 ) -> Result<Summary, TransferError> {
     // A commit of its own would keep the import from continuing.
-    if remote.import_warning().is_some() {
+    if remote.importing {
         return Err(TransferError::BlobsBeforeEnd);
     }
     let mut summary = Summary::default();

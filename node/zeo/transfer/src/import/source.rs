@@ -139,7 +139,7 @@ impl Source {
         match self.reader.next_transaction() {
             Err(FileError::Truncated(offset))
                 if self.options.allow_truncated
-                    || (self.options.follow && self.reader.ends_in_header()) =>
+                    || (self.options.expects_commits() && self.reader.ends_in_header()) =>
             {
                 self.torn = Some((offset, self.reader.size().saturating_sub(offset)));
                 Ok(None)
@@ -191,10 +191,20 @@ impl Source {
         Ok(self.check(true)?.saturating_sub(start))
     }
 
-    /// Whether a FileStorage has the file open for writing.
-    pub fn has_writer(&self) -> bool {
-        open_file(&self.options.file.with_added_extension("lock"))
-            .is_ok_and(|(lock, _)| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    /// Fails if a FileStorage has the file open for writing, under this path or the one it links to.
+    pub fn check_no_writer(&self) -> Result<(), TransferError> {
+        let given = &self.options.file;
+        for path in [given, &given.canonicalize().at(given)?] {
+            let path = path.with_added_extension("lock");
+            let lock = match open_file(&path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                opened => opened.at(&path)?.0,
+            };
+            if matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+                return Err(TransferError::SourceInUse(given.clone()));
+            }
+        }
+        Ok(())
     }
 
     /// Finds the blob of a record of the current transaction. Only its file shows that an encrypted
@@ -345,6 +355,9 @@ impl Source {
     /// Fails if blobs are missing that may not be. The flag that allows it is not offered if the
     /// directory is evidently wrong.
     fn check_missing_blobs(&self) -> Result<(), TransferError> {
+        if self.opaque.count > 0 && !self.has_blob_files && !self.options.allow_missing_blobs {
+            return Err(TransferError::NoBlobFound(self.blob_dir.clone()));
+        }
         let Some((oid, tid)) = self.first_missing else {
             return Ok(());
         };
@@ -434,13 +447,6 @@ impl Source {
                     "{found}. Only clients with <zlibstorage> can read them; if the old server \
                      compressed them, add it to the clients, or import into a new database with \
                      --decompress"
-                )
-            }),
-            (self.opaque.count > 0 && !self.has_blob_files).then(|| {
-                format!(
-                    "no blob was found in {}, and the wrapper hides which records need one; if the \
-                     database has blobs, import it into a new one with the right --blob-dir",
-                    self.blob_dir.display()
                 )
             }),
             self.torn.map(|(offset, size)| {
