@@ -23,6 +23,10 @@ pub const SOURCE_EXCEEDS_QUOTA: &str = "SourceExceedsQuota";
 pub const SOURCE_EXCEEDS_MEMORY: &str = "SourceExceedsMemory";
 /// The source's data does not fit on the volume.
 pub const SOURCE_EXCEEDS_VOLUME: &str = "SourceExceedsVolume";
+/// The copy would lack writes or keys of the source.
+pub const COPY_INCOMPLETE: &str = "CopyIncomplete";
+/// The source still answers, so the cutover cannot finish.
+pub const SOURCE_RUNNING: &str = "SourceRunning";
 /// The copy differs from the source.
 pub const HASH_MISMATCH: &str = "HashMismatch";
 /// No primary takes the mirror's calls.

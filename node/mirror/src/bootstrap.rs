@@ -19,6 +19,7 @@ use standby_store::disk::disk_space;
 
 use crate::connection::{unless, within};
 use crate::limits::SCAN_TIMEOUT;
+use crate::omissions::Omissions;
 use crate::options::SourceOptions;
 use crate::revisions::{backlog_warning, compacted};
 use crate::source::Source;
@@ -39,6 +40,8 @@ pub struct Bootstrap<'a> {
     pub follows: bool,
     /// Whether the revision will jump.
     pub jumps: bool,
+    /// What the copy may lack.
+    pub omissions: Omissions,
 }
 
 /// What was copied, for the command's message.
@@ -74,40 +77,51 @@ impl Bootstrap<'_> {
                            clients, and use `revisions: Jump` (--revisions jump)";
             return Err(Error::new(SOURCE_UNSUPPORTED, message));
         }
+        let mut warnings = String::new();
+        let mut auth_digest = None;
+        if !is_kine {
+            let v2_keys = v2::finding(self.source, &source).await;
+            warnings += &self.omissions.check_keys(v2_keys.as_deref())?;
+            // The digest is read before the snapshot, so that no change between the two goes
+            // unnoticed.
+            auth_digest = Some(source.auth_digest().await?.digest);
+        }
         let mut spool = None;
-        if self.follows {
+        if let Some(auth_digest) = auth_digest.filter(|_| self.follows) {
             source.check_not_proxy().await?;
             spool = Some(self.start_spool(&source).await?);
             state.follow_after_rebase(Mirroring {
                 source_cluster_id: source.cluster_id,
-                // The digest is read before the snapshot, so that no change between the two goes
-                // unnoticed.
-                auth_digest: source.auth_digest().await?.digest,
+                auth_digest,
                 alarm_id: u64::from(rand::random::<u32>()) << 32,
                 last: None,
             });
         }
-        let (file, kine_warning) = if is_kine {
+        let (file, unlisted_keys) = if is_kine {
             kine::download(&source, self.dir).await?
         } else {
             (self.download(&source).await?, None)
         };
+        warnings += &self.omissions.check_keys(unlisted_keys)?;
         let spare_bytes = self.import(file, !is_kine, etcd, state)?;
         let description = if is_kine {
             format!("kine at {}", source.url)
         } else {
             format!("etcd {} at {}", source.version, source.url)
         };
-        // The token may have expired meanwhile.
-        let source = Source::connect(self.source, Some(source.cluster_id)).await?;
-        let mut warnings = self.verify(&source, is_kine, state).await?;
-        warnings += &warning_suffix(kine_warning);
+        // The token may expire during each of the long steps.
+        let reconnect = async || Source::connect(self.source, Some(source.cluster_id)).await;
         if !is_kine {
-            warnings += &warning_suffix(v2::warning(self.source, &source).await);
+            warnings += verify(&reconnect().await?, state).await?;
         }
-        if let Some(spool) = spool {
-            warnings += &self.catch_up(source, spool, state, spare_bytes).await?;
-        }
+        let source = reconnect().await?;
+        warnings += &if let Some(spool) = spool {
+            self.catch_up(source, spool, state, spare_bytes).await?
+        } else {
+            let copied = state.view().current_revision();
+            let writes = later_writes(&source, copied, auth_digest).await?;
+            self.omissions.check_writes(writes)?
+        };
         Ok(Copied {
             description,
             warnings,
@@ -220,39 +234,44 @@ impl Bootstrap<'_> {
         );
         Err(Error::new(SOURCE_EXCEEDS_MEMORY, message))
     }
+}
 
-    /// Compares the copy with the source, and returns warnings.
-    async fn verify(&self, source: &Source, is_kine: bool, state: &EtcdState) -> Result<String> {
-        let view = state.view();
-        let copied = view.current_revision();
-        let current = source.revision().await?;
-        let mut warnings = Vec::new();
-        if !is_kine {
-            if source.is_proxy().await? {
-                source.check_no_namespace(&view).await?;
-            }
-            let hashed = source
-                .hash(if current == copied { 0 } else { copied })
-                .await;
-            match unless(SOURCE_COMPACTED, hashed)? {
-                Some(hash)
-                    if hash.revision == copied && hash.compacted == view.compacted_revision() =>
-                {
-                    source.check_hash(hash, view.hash_kv(copied).map_err(volume_error)?.hash)?;
-                }
-                _ => warnings.push(
-                    "; the snapshot's checksum is right, but the source has changed too \
-                     much for a comparison of hashes"
-                        .to_owned(),
-                ),
-            }
-        }
-        if !self.follows && current > copied {
-            warnings.push(format!(
-                "; warning: the source is at revision {current} by now, and the copy lacks those \
-                 writes"
-            ));
-        }
-        Ok(warnings.concat())
+/// Compares the copy with the source, and returns a remark if it cannot.
+async fn verify(source: &Source, state: &EtcdState) -> Result<&'static str> {
+    let view = state.view();
+    let copied = view.current_revision();
+    if source.is_proxy().await? {
+        source.check_no_namespace(&view).await?;
     }
+    let is_current = source.revision().await? == copied;
+    let hashed = source.hash(if is_current { 0 } else { copied }).await;
+    match unless(SOURCE_COMPACTED, hashed)? {
+        Some(hash) if hash.revision == copied && hash.compacted == view.compacted_revision() => {
+            source.check_hash(hash, view.hash_kv(copied).map_err(volume_error)?.hash)?;
+            Ok("")
+        }
+        _ => Ok(
+            "; the snapshot's checksum is right, but the source has changed too much for a \
+             comparison of hashes",
+        ),
+    }
+}
+
+/// Describes what the source has taken since it had the revision `copied` and this `auth_digest`.
+async fn later_writes(
+    source: &Source,
+    copied: i64,
+    auth_digest: Option<u64>,
+) -> Result<Option<String>> {
+    let current = source.revision().await?;
+    let change = match auth_digest {
+        _ if current > copied => format!("has gone from revision {copied} to {current}"),
+        Some(digest) if source.auth_digest().await?.digest != digest => {
+            "has changed its users or roles".to_owned()
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(format!(
+        "the source {change} during the copy, which lacks those writes"
+    )))
 }

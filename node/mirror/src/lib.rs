@@ -11,6 +11,7 @@ mod keys;
 mod kine;
 mod limits;
 mod mirror;
+mod omissions;
 mod options;
 mod plan;
 mod revisions;
@@ -24,6 +25,7 @@ mod warning;
 
 pub use bootstrap::{Bootstrap, Copied};
 pub use keys::KeyClient;
+pub use omissions::Omissions;
 pub use options::SourceOptions;
 pub use status::Mirror;
 pub use target::Dial;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use standby_archive::{Error, Result};
 use standby_control::mirror::{
-    CUTOVER_ABORTED, HASH_MISMATCH, SOURCE_AUTH_CHANGED, SOURCE_UNREACHABLE, SOURCE_UNSUPPORTED,
+    CUTOVER_ABORTED, HASH_MISMATCH, SOURCE_AUTH_CHANGED, SOURCE_RUNNING, SOURCE_UNREACHABLE,
     TARGET_UNREACHABLE,
 };
 use standby_control::v1::{MirrorAnswer, MirrorConfig, MirrorGoal};
@@ -20,14 +20,13 @@ use crate::limits::{
     OUTAGE_MAX, OUTAGE_REPORT_DELAY, POLL_INTERVAL, RETRY_PAUSE_MAX, RETRY_PAUSE_MIN, ROUNDS_MAX,
     SHORT_ROUND,
 };
-use crate::plan::{Step, describe_loss, is_abandoned, next_step, wants_cutover};
+use crate::plan::{
+    MUST_BE_STOPPED, Step, describe_loss, is_abandoned, next_step, wants_cutover, why_stop_source,
+};
 use crate::source::Source;
 use crate::status::{Mirror, elapsed_ms};
 use crate::target::{Dial, Target};
 use crate::warning::warning_suffix;
-
-const MUST_BE_STOPPED: &str = "while it is frozen, etcd 3.4 or 3.5 lets any client change its users \
-    and roles, so it must be stopped before the last step";
 
 struct Driver<'a> {
     mirror: &'a Mirror,
@@ -287,10 +286,12 @@ impl Driver<'_> {
 
     async fn begin(&mut self, record: &Mirroring) -> Result<()> {
         self.check(record).await?;
-        if self.config.goal() == MirrorGoal::Finish && self.request.must_be_stopped {
-            let message =
-                format!("{MUST_BE_STOPPED}: run `kubectl standby cutover --freeze-only` first");
-            return Err(Error::new(SOURCE_UNSUPPORTED, message));
+        // A source that is not frozen yet must be running, so waiting would only pause its writes.
+        if let Some(why) = why_stop_source(&self.config, self.request.must_be_stopped) {
+            let message = format!(
+                "run `kubectl standby cutover --freeze-only`, stop etcd, and then finish: {why}"
+            );
+            return Err(Error::new(SOURCE_RUNNING, message));
         }
         for _ in 0..ROUNDS_MAX {
             let started = Instant::now();
@@ -367,10 +368,12 @@ impl Driver<'_> {
 
     async fn finish(&mut self, record: &Mirroring, last: Transition) -> Result<()> {
         if let Some(member) = self.poll_frozen(record, last.revision).await?
-            && member.loses_access_control().await?
+            && let Some(why) = why_stop_source(&self.config, member.loses_access_control().await?)
         {
-            let message = format!("{} still answers; {MUST_BE_STOPPED}", member.url);
-            return Err(Error::new(SOURCE_UNSUPPORTED, message));
+            // The next polls are not urgent, so that one slow answer does not count as a stop.
+            self.request.polled_at = None;
+            let message = format!("{} still answers; {why}", member.url);
+            return Err(Error::new(SOURCE_RUNNING, message));
         }
         self.follower.advance(record, Stage::Finished, last).await?;
         if self.follower.state.mirroring.is_none() {

@@ -3,6 +3,11 @@
 use standby_control::v1::{MirrorConfig, MirrorGoal};
 use standby_etcd::pb::mirrorpb::{Mirroring, Stage, Transition};
 
+pub(crate) const MUST_BE_STOPPED: &str = "while it is frozen, etcd 3.4 or 3.5 lets any client change \
+    its users and roles, so it must be stopped before the last step";
+const MISLEADS_CLIENTS: &str = "a frozen etcd serves stale reads and renews leases, so two clients \
+    could hold one lock; --leave-etcd-running accepts that";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Follow,
@@ -56,6 +61,18 @@ pub(crate) fn next_step(
         _ if is_wanted => Step::Begin,
         (_, MirrorGoal::Check) => Step::Check,
         _ => Step::Follow,
+    }
+}
+
+/// Why the goal cannot be reached while the source answers, if it cannot (M3).
+pub(crate) fn why_stop_source(
+    config: &MirrorConfig,
+    loses_access_control: bool,
+) -> Option<&'static str> {
+    match config.goal() {
+        MirrorGoal::Finish if loses_access_control => Some(MUST_BE_STOPPED),
+        MirrorGoal::Finish if !config.leave_source_running => Some(MISLEADS_CLIENTS),
+        _ => None,
     }
 }
 

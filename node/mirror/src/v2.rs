@@ -11,8 +11,8 @@ use crate::limits::{CALL_TIMEOUT, V2_RESPONSE_BYTES};
 use crate::options::{Credentials, Endpoint, SourceOptions};
 use crate::source::Source;
 
-/// A warning if `source` serves v2 keys, or may. etcd 3.6 has removed that API.
-pub(crate) async fn warning(options: &SourceOptions, source: &Source) -> Option<String> {
+/// Says that `source` serves v2 keys, or may. etcd 3.6 has removed that API.
+pub(crate) async fn finding(options: &SourceOptions, source: &Source) -> Option<String> {
     if !["3.4.", "3.5."].contains(&source.version.get(..4)?) {
         return None;
     }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_empty_listing_or_a_missing_api_gives_no_warning() {
+    fn only_an_empty_listing_or_a_missing_api_shows_that_there_are_no_keys() {
         let listed = |root: &str| format!("HTTP/1.0 200 OK\r\n\r\n{{\"node\":{root}}}");
         let with_key = listed(r#"{"dir":true,"nodes":[{"key":"/a"}]}"#);
         assert_eq!(judge(&with_key), Some("has"));

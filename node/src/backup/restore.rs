@@ -207,6 +207,7 @@ async fn copy_running(
         reserve_bytes: crate::disk_watch::reserve_bytes,
         follows: options.follow,
         jumps: options.revisions == Revisions::Jump,
+        omissions: options.omissions,
     };
     let copied = bootstrap.run(&etcd, &mut machine).await?;
     let filled = Filled {

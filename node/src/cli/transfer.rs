@@ -25,7 +25,7 @@ use local::LocalNode;
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Copy a Data.fs and its blobs into an empty ZEO database, or a snapshot of etcd into an empty
-    /// data directory. Transaction IDs and revisions are kept.
+    /// data directory. Transaction IDs are kept.
     ///
     /// FILE may also be the client URLs of a running etcd or kine, separated by commas.
     ///

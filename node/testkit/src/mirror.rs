@@ -68,6 +68,8 @@ impl LoopbackCluster {
                 targets: targets.collect(),
                 goal: goal.into(),
                 request: token.to_owned(),
+                // Most tests compare the cluster with its source afterwards.
+                leave_source_running: true,
             },
             dir,
         };
@@ -118,6 +120,11 @@ impl Mirror {
     #[must_use]
     pub fn log(&self) -> String {
         std::fs::read_to_string(self.dir.path().join("log")).unwrap_or_default()
+    }
+
+    /// Makes later requests finish only once the source is stopped, as the plain command does.
+    pub fn require_stopped_source(&mut self) {
+        self.config.leave_source_running = false;
     }
 
     /// Sets the goal, without waiting.

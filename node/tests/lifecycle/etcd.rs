@@ -185,9 +185,11 @@ impl Database for Etcd {
     }
 
     async fn export(address: &str, dir: &Path) -> Result<Source> {
+        let import = ["import", "-q", "--data-dir=data", "--revisions=keep"];
         if rand::random() {
             let url = format!("http://{address}");
-            run(node(dir).args(["import", "-q", &url, "--data-dir=data"])).await?;
+            let source = [&url, "--allow-missing-writes"];
+            run(node(dir).args(import).args(source)).await?;
             return Ok(Source::Volume(dir.join("data")));
         }
         let mut stream = connect(address).await?.snapshot().await?;
@@ -196,7 +198,7 @@ impl Database for Etcd {
             bytes.extend(message.blob());
         }
         std::fs::write(dir.join("snapshot"), bytes)?;
-        run(node(dir).args(["import", "-q", "snapshot", "--data-dir=data"])).await?;
+        run(node(dir).args(import).arg("snapshot")).await?;
         Ok(Source::Volume(dir.join("data")))
     }
 

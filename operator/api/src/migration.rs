@@ -45,20 +45,15 @@ pub struct EtcdSource {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "Revisions")]
     pub revisions: Option<Revisions>,
+    /// Without follow: accepts a copy that lacks the writes which the source takes meanwhile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_missing_writes: bool,
+    /// Accepts a copy that lacks the source's keys of the v2 API, or those that kine cannot list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_missing_keys: bool,
 }
 
 impl EtcdSource {
-    /// Copies the etcd at `endpoints` once, without credentials.
-    #[must_use]
-    pub fn new(endpoints: Vec<String>) -> Self {
-        Self {
-            endpoints,
-            credentials_secret: None,
-            follow: false,
-            revisions: None,
-        }
-    }
-
     /// `revisions`, or its default.
     #[must_use]
     pub fn effective_revisions(&self) -> Revisions {
@@ -143,8 +138,10 @@ string_enum! {
         Check = "check",
         /// Run the checks, make the source refuse writes, and copy the rest.
         Freeze = "freeze",
-        /// Like `Freeze`, and then open the cluster to clients.
+        /// Open the cluster to clients after a `Freeze`, once the source is stopped.
         Finish = "finish",
+        /// Like `Freeze`, and then open the cluster to clients although the source still answers.
+        FinishRunning = "finish-running",
         /// Make the source writable, and follow it again.
         Abort = "abort",
         /// Like `Abort`, but keep a completed freeze for as long as the source does not answer.
@@ -158,7 +155,7 @@ impl CutoverStep {
     /// Whether the step makes the source refuse writes.
     #[must_use]
     pub fn freezes(self) -> bool {
-        matches!(self, Self::Freeze | Self::Finish)
+        matches!(self, Self::Freeze | Self::Finish | Self::FinishRunning)
     }
 }
 

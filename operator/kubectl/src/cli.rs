@@ -280,6 +280,10 @@ pub struct Cutover {
     /// Stop once etcd refuses writes and everything is copied. The next cutover continues from there.
     #[arg(long, group = "step")]
     pub freeze_only: bool,
+    /// Open the cluster while the frozen etcd still answers. Its clients then read stale data, and
+    /// keep locks that others can acquire in the cluster.
+    #[arg(long, group = "step")]
+    pub leave_etcd_running: bool,
     /// Undo an unfinished cutover, so that etcd accepts writes again.
     #[arg(long, group = "step")]
     pub abort: bool,
@@ -287,9 +291,9 @@ pub struct Cutover {
     #[arg(long, group = "step", requires = "confirm")]
     pub accept_data_loss: bool,
     /// Repeat the cluster's full name, to guard against losing data in the wrong cluster.
-    #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "accept_data_loss", conflicts_with_all = ["dry_run", "freeze_only", "abort"])]
+    #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "accept_data_loss", conflicts_with_all = ["dry_run", "freeze_only", "leave_etcd_running", "abort"])]
     pub confirm: Option<String>,
-    /// Ask no questions. Until it is stopped, etcd serves stale reads and renews leases.
+    /// Ask no questions.
     #[arg(short, long)]
     pub yes: bool,
     /// Maximum time to wait for each step, such as 90s or 5m. The cutover is then aborted, unless etcd is stopped.

@@ -20,8 +20,8 @@ use crate::request::check_confirmation;
 use crate::terminal;
 use crate::text::one_line;
 
-const FINISH_QUESTION: &str = "etcd refuses writes, but still serves reads and renews leases. Stop \
-    it, and keep its data.\nIs that done? Yes opens the cluster, which is final. No aborts.";
+const STILL_SERVES: &str = "etcd refuses writes, but still serves reads and renews leases.";
+const LAST_CHOICE: &str = "Yes opens the cluster, which is final. No aborts.";
 const FORCE_INTERRUPTED: &str = "the command was interrupted; a forced cutover that was confirmed \
     continues, as `kubectl standby status` shows";
 const ALREADY_FINISHED: &str = "the cutover has already finished";
@@ -41,7 +41,7 @@ impl Render for CutoverDocument {
     fn render(&self, _: Timestamp) -> String {
         let next = match self.mirror.phase {
             MirrorPhase::Finished => {
-                "The cluster accepts writes. Keep etcd stopped: it would serve stale reads."
+                "The cluster accepts writes. As long as etcd runs, it serves stale reads."
             }
             phase if phase.is_cutting_over() => {
                 "etcd refuses writes. Stop it and run cutover again, or undo this with --abort."
@@ -137,13 +137,23 @@ async fn advance(
     if args.freeze_only {
         return steps.take(CutoverStep::Freeze).await;
     }
+    let (finish, question) = if args.leave_etcd_running {
+        (CutoverStep::FinishRunning, "Leave it running?")
+    } else {
+        let question = "Stop it, and keep its data. Is that done?";
+        (CutoverStep::Finish, question)
+    };
     if !args.yes {
         let frozen = one_line(&steps.take(CutoverStep::Freeze).await?);
-        if !confirm(&format!("{frozen}\n{FINISH_QUESTION}")).await {
+        if !confirm(&format!(
+            "{frozen}\n{STILL_SERVES}\n{question} {LAST_CHOICE}"
+        ))
+        .await
+        {
             return Err(refused("the last step was not confirmed"));
         }
     }
-    steps.take(CutoverStep::Finish).await
+    steps.take(finish).await
 }
 
 async fn force(

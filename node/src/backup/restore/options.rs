@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, ValueEnum};
 use standby_archive::{BaseId, Error, Result, StoreOptions};
 use standby_interface::units::parse_size;
 use standby_interface::{LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_MAX, cgroup_memory_limit};
-use standby_mirror::SourceOptions;
+use standby_mirror::{Omissions, SourceOptions};
 
 use crate::config::InterfaceName;
 use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
@@ -72,6 +72,8 @@ pub struct Options {
 
     #[command(flatten)]
     pub(super) source: SourceOptions,
+    #[command(flatten)]
+    pub(super) omissions: Omissions,
 
     /// Make the cluster follow --etcd-endpoints through `standby-node mirror` until a cutover.
     #[arg(long, requires = "cluster_id")]

@@ -1,4 +1,4 @@
-//! `import` for a snapshot of etcd, or a running one. It is `restore` with the revisions kept.
+//! `import` for a snapshot of etcd, or a running one. It is a short form of `restore`.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use clap::{Args, FromArgMatches as _, Subcommand as _};
 use standby_etcd::interface::is_snapshot;
+use standby_mirror::Omissions;
 use standby_zeo_transfer::ImportOptions;
 
 use super::Database;
@@ -21,7 +22,8 @@ pub struct SnapshotOptions {
     skip_hash_check: bool,
 
     /// With jump, the revision rises above any that etcd can have reached and is compacted, so that
-    /// watchers list again. Use it if etcd took writes after the snapshot. Default: keep.
+    /// watchers list again. Use keep only if the copy has etcd's last write. Default: keep for a
+    /// running etcd without --allow-missing-writes, and otherwise jump.
     #[arg(long, value_parser = ["keep", "jump"], ignore_case = true)]
     revisions: Option<String>,
 
@@ -29,6 +31,9 @@ pub struct SnapshotOptions {
     /// username and password.
     #[arg(long, value_name = "DIR")]
     etcd_credentials_dir: Option<PathBuf>,
+
+    #[command(flatten)]
+    omissions: Omissions,
 }
 
 fn is_url(file: &Path) -> bool {
@@ -71,8 +76,11 @@ impl SnapshotOptions {
         ] {
             ensure!(!is_given, "{flag} does not apply to a snapshot of etcd");
         }
-        let revisions = self.revisions.as_deref().unwrap_or("keep");
-        let source = if self.is_running(&files.file) {
+        let is_running = self.is_running(&files.file);
+        // Only a running etcd can show that the copy has its last write.
+        let is_current = is_running && !self.omissions.allow_missing_writes;
+        let revisions = self.revisions.as_deref().or(is_current.then_some("keep"));
+        let source = if is_running {
             "--etcd-endpoints="
         } else {
             "--etcd-snapshot="
@@ -82,15 +90,25 @@ impl SnapshotOptions {
             (source, Some(files.file.as_os_str())),
             ("--etcd-credentials-dir=", credentials),
             ("--data-dir=", Some(data_dir.as_os_str())),
-            ("--revisions=", Some(revisions.as_ref())),
+            ("--revisions=", revisions.map(AsRef::as_ref)),
             ("--name=", database.name.as_ref().map(AsRef::as_ref)),
             ("--log-level=", files.quiet.then_some("warn".as_ref())),
         ];
         let values = values
             .into_iter()
             .filter_map(|(flag, value)| Some(OsString::from_iter([flag.as_ref(), value?])));
-        let skip = self.skip_hash_check.then_some("--skip-hash-check");
-        let fixed = ["standby-node", "restore"].into_iter().chain(skip);
+        let switches = [
+            ("--skip-hash-check", self.skip_hash_check),
+            (
+                "--allow-missing-writes",
+                self.omissions.allow_missing_writes,
+            ),
+            ("--allow-missing-keys", self.omissions.allow_missing_keys),
+        ];
+        let switches = switches
+            .into_iter()
+            .filter_map(|(flag, is_given)| is_given.then_some(flag));
+        let fixed = ["standby-node", "restore"].into_iter().chain(switches);
         let arguments = fixed.map(OsString::from).chain(values);
         let parser = backup::Command::augment_subcommands(clap::Command::default());
         let matches = parser.try_get_matches_from(arguments)?;

@@ -186,6 +186,32 @@ async fn etcd_moves_in_under_load_with_its_watches_and_locks() -> Result<()> {
     Box::pin(moves_under_load(programs::etcd())).await
 }
 
+#[tokio::test]
+async fn the_plain_cutover_finishes_only_once_the_source_is_stopped() -> Result<()> {
+    let (mut etcd, mut source) = one_member().await?;
+    let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    mirror.require_stopped_source();
+    assert_fails(
+        mirror.reach(Finish, "at once").await,
+        "--leave-etcd-running",
+    );
+    put(&mut source, "writable", "").await?;
+
+    mirror.reach(Freeze, "cutover").await?;
+    let frozen = contents(&mut source).await?;
+    mirror.request(Finish, "cutover").await;
+    let waiting = mirror.wait("the refusal", |report| {
+        report.failure_reason == "SourceRunning"
+    });
+    assert_eq!(waiting.await?.phase(), MirrorPhase::Frozen);
+    let mut target = cluster.client(0).await;
+    assert_fails(target.put("a", "", None).await, MIRRORING);
+    etcd.kill(0).await?;
+    mirror.reach(Finish, "cutover").await?;
+    assert_eq!(contents(&mut target).await?, frozen);
+    Ok(())
+}
+
 async fn disarm(source: &mut Client) -> Result<()> {
     for alarm in source
         .alarm(AlarmAction::Get, AlarmType::None, None)

@@ -1,5 +1,6 @@
 //! Each kind of source: the versions of etcd, kine, and another cluster.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -110,7 +111,68 @@ async fn the_first_copy_includes_the_writes_after_its_snapshot() -> Result<()> {
     anyhow::bail!("no copy had a write after its snapshot")
 }
 
-async fn v2_keys_are_warned_of(program: &std::path::Path) -> Result<()> {
+/// Copies `etcd` into `dir` while it takes writes to keys, or else to roles. Repeats that until one
+/// falls within the copy, and returns the message that says so.
+async fn copy_busy(etcd: &RealEtcd, dir: &Path, has_keys: bool, flags: &[&str]) -> Result<String> {
+    let (mut source, endpoints) = (etcd.client().await?, etcd.flags());
+    for _ in 0..100 {
+        let writing = async {
+            loop {
+                let name = rand::random::<u64>().to_string();
+                if has_keys {
+                    put(&mut source, &name, "x").await?;
+                } else {
+                    source.role_add(name).await?;
+                }
+            }
+        };
+        let message = tokio::select! {
+            message = restore(dir, &endpoints, flags) => message,
+            failure = Box::pin(writing) => failure,
+        }?;
+        if message.contains("lacks those writes") {
+            return Ok(message);
+        }
+        std::fs::remove_dir_all(dir.join("data"))?;
+    }
+    anyhow::bail!("no copy had a write after its snapshot")
+}
+
+#[tokio::test]
+async fn a_copy_that_misses_writes_fails_and_its_retry_starts_over() -> Result<()> {
+    let ((etcd, mut source), dir) = (one_member().await?, tempfile::tempdir()?);
+    let as_in_a_pod = ["--if-empty", "--revisions=keep"];
+    for (has_keys, cause) in [(true, "from revision"), (false, "users or roles")] {
+        let refused = copy_busy(&etcd, dir.path(), has_keys, &as_in_a_pod).await;
+        let error = refused.expect_err("the copy is incomplete").to_string();
+        for part in ["[CopyIncomplete]", cause, "etcd.allowMissingWrites"] {
+            assert!(error.contains(part), "{error}");
+        }
+    }
+    put(&mut source, "last", "x").await?;
+    restore(dir.path(), &etcd.flags(), &as_in_a_pod).await?;
+    let copy = start_on(dir.path(), 1, &[]).await?;
+    assert_eq!(
+        contents(&mut copy.client(0).await).await?,
+        contents(&mut source).await?
+    );
+    let other = tempfile::tempdir()?;
+    let allowed = copy_busy(&etcd, other.path(), true, &["--allow-missing-writes"]);
+    allowed.await.map(drop)
+}
+
+#[tokio::test]
+async fn an_import_that_may_miss_writes_jumps() -> Result<()> {
+    let ((etcd, _), dir) = (one_member().await?, tempfile::tempdir()?);
+    let mut import = Command::new(binary());
+    import.args(["import", &etcd.urls[0], "--data-dir=data"]);
+    let output = import.arg("--allow-missing-writes").current_dir(&dir);
+    let said = String::from_utf8(output.output().await?.stdout)?;
+    assert!(said.contains("it continues from"), "{said}");
+    Ok(())
+}
+
+async fn v2_keys_fail_the_copy(program: &Path) -> Result<()> {
     let copy =
         async |etcd: &RealEtcd| restore(tempfile::tempdir()?.path(), &etcd.flags(), &[]).await;
     for has_tls in [false, true] {
@@ -124,7 +186,14 @@ async fn v2_keys_are_warned_of(program: &std::path::Path) -> Result<()> {
     let request = http::request("PUT /v2/keys/flannel?value=x", "", "");
     let response = http::send(stream, &request).await?;
     assert!(response.starts_with("HTTP/1.1 201"), "{response}");
-    let message = copy(&etcd).await?;
+    assert_fails(copy(&etcd).await, "etcd.allowMissingKeys");
+    let dir = tempfile::tempdir()?;
+    assert_fails(
+        restore(dir.path(), &etcd.flags(), FOLLOW).await,
+        "[CopyIncomplete]",
+    );
+    let allowed = [FOLLOW, &["--allow-missing-keys"]].concat();
+    let message = restore(dir.path(), &etcd.flags(), &allowed).await?;
     assert!(message.contains("has keys of the v2 API"), "{message}");
     Ok(())
 }
@@ -132,7 +201,7 @@ async fn v2_keys_are_warned_of(program: &std::path::Path) -> Result<()> {
 #[tokio::test]
 #[ignore = "installs etcd 3.4 from conda-forge"]
 async fn etcd_3_4_moves_in() -> Result<()> {
-    let prefix = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd-3.4");
+    let prefix = Path::new(env!("CARGO_TARGET_TMPDIR")).join("etcd-3.4");
     let program = prefix.join("bin/etcd");
     if !program.exists() {
         let mut install = Command::new("micromamba");
@@ -171,7 +240,7 @@ async fn etcd_3_4_moves_in() -> Result<()> {
     let (_cluster, mut mirror) = follow(&guarded, 1, &[]).await?;
     assert_fails(mirror.reach(Finish, "at once").await, "--freeze-only");
     put(&mut guarded.client().await?, "writable", "").await?;
-    v2_keys_are_warned_of(&program).await?;
+    v2_keys_fail_the_copy(&program).await?;
     Box::pin(moves_under_load(&program)).await
 }
 
@@ -179,7 +248,7 @@ async fn etcd_3_4_moves_in() -> Result<()> {
 #[ignore = "builds etcd 3.5"]
 async fn etcd_3_5_moves_in() -> Result<()> {
     let program = programs::build(&programs::ETCD_3_5, "etcd");
-    v2_keys_are_warned_of(&program).await?;
+    v2_keys_fail_the_copy(&program).await?;
     Box::pin(moves_under_load(&program)).await
 }
 

@@ -75,7 +75,7 @@ async fn snapshot(client: &mut Client) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_imported_snapshot_is_served_with_its_history_leases_and_users() {
     let dir = tempfile::tempdir().unwrap();
-    let arguments = [ETCD_3_4, "--data-dir=data"];
+    let arguments = [ETCD_3_4, "--data-dir=data", "--revisions=keep"];
     let imported = import(dir.path(), &arguments).unwrap();
     assert!(imported.contains("revision 7"), "{imported}");
     let again = import(dir.path(), &arguments).unwrap_err();
@@ -145,12 +145,18 @@ fn a_refused_file_is_named_and_a_good_one_can_follow() {
         assert!(error.contains(cause), "{line}: {error}");
     }
     let arguments = ["bare.db", "--data-dir=data", "--skip-hash-check"];
-    let imported = import(
-        dir.path(),
-        &[&arguments[..], &["--revisions=jump"]].concat(),
-    )
-    .unwrap();
-    assert!(imported.contains("it continues from"), "{imported}");
+    import(dir.path(), &arguments).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revision_that_clients_saw_after_the_snapshot_is_compacted_by_default() {
+    let dir = tempfile::tempdir().unwrap();
+    import(dir.path(), &[ETCD_3_4, "--data-dir=data"]).unwrap();
+    let root = ConnectOptions::new().with_user("root", "secret");
+    let (_node, mut client) = serve(dir.path(), Some(root)).await;
+    let later = GetOptions::new().with_revision(1_000);
+    let refused = client.get("a", Some(later)).await.unwrap_err();
+    assert!(refused.to_string().contains("compacted"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,7 +178,7 @@ async fn a_standby_has_the_primarys_hash_snapshot_and_locks() {
 
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("s.db"), snapshot(&mut standby).await).unwrap();
-    import(dir.path(), &["s.db", "--data-dir=data"]).unwrap();
+    import(dir.path(), &["s.db", "--data-dir=data", "--revisions=keep"]).unwrap();
     let (_node, mut copy) = serve(dir.path(), None).await;
     assert_eq!(copy.hash_kv(82).await.unwrap().hash(), hash_kv);
     let activated = copy.alarm(AlarmAction::Activate, AlarmType::Nospace, None);

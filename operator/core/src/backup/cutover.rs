@@ -24,6 +24,7 @@ impl Pass<'_> {
             targets: inputs.sources(),
             goal,
             token: token.unwrap_or_default(),
+            leave_source_running: request.is_some_and(|it| it.step == CutoverStep::FinishRunning),
         });
     }
 
@@ -104,7 +105,7 @@ impl Pass<'_> {
             return "waiting: a forced cutover needs the node image of 0.3.0 or later".to_owned();
         }
         if let Some(trouble) = self.inputs.mirror_trouble() {
-            return format!("waiting: {}; see the condition Restored", trouble.reason);
+            return format!("waiting: {}: {}", trouble.reason, trouble.message);
         }
         let phase = self.status.mirror.as_ref().map(|mirror| mirror.phase);
         let activity = match (request.step, phase.unwrap_or_default()) {
@@ -126,7 +127,7 @@ impl Pass<'_> {
         match request.step {
             CutoverStep::Check => Some(MirrorGoal::Check),
             CutoverStep::Freeze => Some(MirrorGoal::Freeze),
-            CutoverStep::Finish => Some(MirrorGoal::Finish),
+            CutoverStep::Finish | CutoverStep::FinishRunning => Some(MirrorGoal::Finish),
             CutoverStep::Force => can_force?.then_some(MirrorGoal::Force),
             CutoverStep::Cancel if can_force? => Some(MirrorGoal::Cancel),
             _ => Some(MirrorGoal::Follow),

@@ -161,6 +161,7 @@ impl Pass<'_> {
         let headline = match state.reason {
             Reason::Mirroring => "Following etcd",
             Reason::CuttingOver => "Cutover in progress",
+            Reason::SourceRunning if is_recent => "Waiting for etcd to stop",
             Reason::MirrorUnavailable | Reason::SourceUnreachable | Reason::TargetUnreachable
                 if is_recent =>
             {

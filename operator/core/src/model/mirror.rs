@@ -12,6 +12,8 @@ pub struct MirrorConfig {
     pub goal: MirrorGoal,
     /// The token of the request, or empty.
     pub token: String,
+    /// Whether `Finish` may open the cluster while the source still answers.
+    pub leave_source_running: bool,
 }
 
 /// What a mirror works toward.

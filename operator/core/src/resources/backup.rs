@@ -219,6 +219,8 @@ pub fn restore(
     } else if let Some(source) = &bootstrap.etcd {
         let mut command = Command::on_etcd("restore", source);
         command.switch("follow", source.follow);
+        command.switch("allow-missing-writes", source.allow_missing_writes);
+        command.switch("allow-missing-keys", source.allow_missing_keys);
         command.optional("quota-backend-bytes", quota(cluster));
         (None, source.effective_revisions(), command)
     } else {

@@ -80,8 +80,8 @@ pub enum RequestError {
     SiteAtEpoch,
     /// The value is not a step of a cutover.
     #[error(
-        "it must be <step>:<token>@<cluster uid>, with the step check, freeze, finish, abort, cancel \
-         or force"
+        "it must be <step>:<token>@<cluster uid>, with the step check, freeze, finish, \
+         finish-running, abort, cancel or force"
     )]
     Cutover,
     /// The value is not a promotion token.

@@ -117,6 +117,45 @@ fn first_copy_completes_the_restore_only_without_follow() {
 }
 
 #[test]
+fn copy_may_be_incomplete_only_if_the_spec_allows_it() {
+    for (field, flag) in [
+        ("allowMissingWrites", "--allow-missing-writes"),
+        ("allowMissingKeys", "--allow-missing-keys"),
+    ] {
+        for is_allowed in [false, true] {
+            let mut spec = spec(false);
+            spec["bootstrap"]["etcd"][field] = json!(is_allowed);
+            let mut world = new_cluster_with(spec);
+            world.pass();
+            assert_eq!(world.created_arguments().contains(flag), is_allowed);
+        }
+    }
+    let mut world = new_cluster_with(spec(false));
+    world.pass();
+    let outcome = r#"{"reason": "CopyIncomplete", "message": "it lacks writes"}"#;
+    world.pod(Task::Restore).exit = Some(Exit::parse(1, "Error", outcome));
+    world.pass();
+    world.assert_condition("Restored", "False CopyIncomplete");
+    world.assert_condition("Stalled", "True RestoreFailed");
+}
+
+#[test]
+fn finish_waits_for_the_source_to_stop_unless_the_request_says_otherwise() {
+    let leaves_running = |world: &World| world.plan.mirror.as_ref().unwrap().leave_source_running;
+    let mut world = World::following();
+    world.request("freeze:a@c0ffee");
+    world.answer(MirrorPhase::Frozen, None);
+    world.mirror().failure = Some(("SourceRunning".into(), "it still answers".into()));
+    world.request("finish:a@c0ffee");
+    assert!(!leaves_running(&world));
+    assert!(world.status.orders[0].reason.contains("it still answers"));
+    world.assert_condition("Stalled", "False");
+    world.request("finish-running:a@c0ffee");
+    world.assert_cutover(Accepted, MirrorGoal::Finish);
+    assert!(leaves_running(&world));
+}
+
+#[test]
 fn cluster_is_ready_only_after_its_cutover() {
     let mut world = World::following();
     for kind in ["Ready", "Available", "Restored"] {

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use json_patch::merge;
 use serde_json::{Value, json};
-use standby_api::migration::CutoverStep::{Abort, Cancel, Check, Finish, Force, Freeze};
+use standby_api::migration::CutoverStep::{
+    Abort, Cancel, Check, Finish, FinishRunning, Force, Freeze,
+};
 use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest, CutoverStep};
 use standby_kubectl::cli::Cutover;
 use standby_kubectl::cutover::{CutoverDocument, perform};
@@ -20,10 +22,11 @@ use crate::verbs::{error, run};
 /// A step, its outcome, and the mirror's phase afterward.
 type Answer = (CutoverStep, &'static str, &'static str);
 
-const SUCCESS: [Answer; 6] = [
+const SUCCESS: [Answer; 7] = [
     (Check, "Done", "Following"),
     (Freeze, "Done", "Frozen"),
     (Finish, "Done", "Finished"),
+    (FinishRunning, "Done", "Finished"),
     (Abort, "Done", "Following"),
     (Cancel, "Done", "Following"),
     (Force, "Done", "Finished"),
@@ -73,6 +76,7 @@ fn arguments() -> Cutover {
         cluster: None,
         dry_run: false,
         freeze_only: false,
+        leave_etcd_running: false,
         abort: false,
         accept_data_loss: false,
         confirm: None,
@@ -132,6 +136,18 @@ async fn script_continues_its_freeze_and_a_dry_run_does_not_disturb_it() {
     assert_eq!(steps(&server), [Check, Freeze, Finish]);
     let token = |index: usize| request(&server.patches()[index].body).token;
     assert_eq!(token(1), token(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn source_is_left_running_only_on_request_and_that_continues_a_freeze() {
+    let server = following(&[]);
+    for flag in ["--freeze-only", "--leave-etcd-running"] {
+        let line = format!("cutover --yes {flag}");
+        run(&server, &line).await.unwrap();
+    }
+    assert_eq!(steps(&server), [Freeze, FinishRunning]);
+    let token = |index: usize| request(&server.patches()[index].body).token;
+    assert_eq!(token(0), token(1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -155,6 +155,7 @@ fn mirror_command(config: &MirrorConfig) -> v1::order::Order {
         targets: addresses(&config.targets, CONTROL_PORT),
         goal: goal.into(),
         request: config.token.clone(),
+        leave_source_running: config.leave_source_running,
     })
 }
 

@@ -78,6 +78,10 @@ string_enum! {
         SourceExceedsMemory = "SourceExceedsMemory",
         /// The source's data does not fit on the volume.
         SourceExceedsVolume = "SourceExceedsVolume",
+        /// The copy would lack writes or keys of the source.
+        CopyIncomplete = "CopyIncomplete",
+        /// The source still answers, so the cutover cannot finish.
+        SourceRunning = "SourceRunning",
         /// The copy differs from the source.
         HashMismatch = "HashMismatch",
         /// No primary takes the mirror's calls.

@@ -97,6 +97,8 @@ fn shared_names_equal_those_of_the_node() {
         mirror::SOURCE_EXCEEDS_QUOTA,
         mirror::SOURCE_EXCEEDS_MEMORY,
         mirror::SOURCE_EXCEEDS_VOLUME,
+        mirror::COPY_INCOMPLETE,
+        mirror::SOURCE_RUNNING,
         mirror::HASH_MISMATCH,
         mirror::TARGET_UNREACHABLE,
         mirror::CUTOVER_ABORTED,
