@@ -38,6 +38,26 @@ pub enum Keys {
     All,
 }
 
+impl Keys {
+    /// The narrowest selection that has every key in the file of an earlier rewind.
+    pub fn of_file(path: &Path) -> Result<Self> {
+        let journal = Journal::open(path)?;
+        let mut changes = journal.read()?;
+        let mut keys = Self::All;
+        while let Some(Change { key, .. }) = changes.next()? {
+            keys = match keys {
+                Self::All => Self::One(key.to_vec()),
+                Self::One(mut prefix) | Self::Prefix(mut prefix) => {
+                    let shared = prefix.iter().zip(key.iter()).take_while(|(a, b)| a == b);
+                    prefix.truncate(shared.count());
+                    Self::Prefix(prefix)
+                }
+            };
+        }
+        Ok(keys)
+    }
+}
+
 /// Where the old values are.
 pub enum Source<P> {
     /// The cluster's own history, at this revision.

@@ -32,6 +32,9 @@ use crate::limits::{
 };
 use crate::{Display, Error, Primary, Report, Result};
 
+const UNRELATED: &str = "the copy shares no revision with the cluster, and may be another database; \
+    --allow-unrelated replaces the cluster's contents with it all the same";
+
 /// A ZEO cluster.
 pub struct Zeo<P> {
     /// Opens connections to its primary.
@@ -59,6 +62,8 @@ pub struct Options {
     pub apply: bool,
     /// Whether to skip the check that every object which is reachable at the target can be loaded.
     pub skip_check: bool,
+    /// Whether to accept a copy that shares no revision with the cluster.
+    pub allow_unrelated: bool,
     /// How much to report.
     pub display: Display,
 }
@@ -142,8 +147,16 @@ impl<P: Primary> Run<P> {
         let (target, start) = self.target(session).await?;
         let found = Difference::find(session, target, self.options.display).await;
         let mut difference = session.verified(found, target, &start).await?;
+        let is_unrelated = session.copy.is_some() && !difference.shares_revisions;
+        let obstacle = (is_unrelated && !self.options.allow_unrelated).then_some(UNRELATED);
         if !self.options.apply || difference.is_empty() {
-            return Ok(difference.report());
+            let mut report = difference.report();
+            let warning = obstacle.map(|why| format!("--apply would refuse: {why}"));
+            report.warnings.extend(warning);
+            return Ok(report);
+        }
+        if let Some(why) = obstacle {
+            return Err(Error::Refused(why.to_owned()));
         }
         if !self.options.skip_check {
             let checked = self.check(session, target).await;

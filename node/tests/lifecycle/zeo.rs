@@ -205,6 +205,7 @@ impl Database for Zeo {
         let options = rewind::Options {
             apply: true,
             skip_check: false,
+            allow_unrelated: false,
             display: DISPLAY,
         };
         let report = rewind::rewind(rewind::Zeo { primary, storage }, source, options).await?;
@@ -241,7 +242,8 @@ impl Database for Zeo {
 
     /// Appends to a new export, or to a copy of the previous one if that was new.
     async fn export(address: &str, dir: &Path) -> Result<Source> {
-        let export = ["export", "-q", "Data.fs", "--server", address];
+        let server = format!("--server={address}");
+        let export = ["export", "-q", "Data.fs", "--allow-incomplete", &server];
         let link = dir.with_file_name("exported");
         let previous = fs::read_link(&link);
         if let Ok(previous) = &previous {

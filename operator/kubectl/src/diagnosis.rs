@@ -5,7 +5,7 @@ mod nodes;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
@@ -170,28 +170,35 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
     })
 }
 
-/// Briefly counts the load on the keys with `prefix`. Returns `None` if no node answers.
+/// Briefly counts the load on the keys with `prefix`. Each healthy node must answer, because it
+/// knows only its own clients.
 pub(crate) async fn activity(
     api: &ApiClient,
     cluster: &StandbyCluster,
     login: Option<Login>,
     prefix: &[u8],
-) -> Option<Report> {
+) -> Result<Report> {
     let mut query = Query {
         duration: ACTIVITY_WINDOW,
         ..Query::default()
     };
     query.grouping.prefix = prefix[..prefix.len().min(NAME_BYTES_MAX)].to_vec();
     let nodes = Nodes::with_login(api, cluster, login, query);
-    let names = nodes_of(cluster).ok()?;
-    let results = join_all(
-        names
-            .iter()
-            .map(|name| tokio::time::timeout(3 * ACTIVITY_WINDOW, nodes.top(name))),
-    )
-    .await;
-    let reports: Vec<_> = results.into_iter().flatten().flatten().collect();
-    (!reports.is_empty()).then(|| Report::merge(&reports, 0))
+    let is_down = |name: &str| {
+        cluster.status.as_ref().is_some_and(|status| {
+            (status.nodes.iter()).any(|node| node.name == name && !node.healthy)
+                || members(status).any(|node| node.name == name && !node.serving)
+        })
+    };
+    let ask = async |name: &String| {
+        if !is_down(name) {
+            return nodes.top(name).await;
+        }
+        let asked = tokio::time::timeout(3 * ACTIVITY_WINDOW, nodes.top(name)).await;
+        Ok(asked.ok().and_then(Result::ok).unwrap_or_default())
+    };
+    let reports = try_join_all(nodes_of(cluster)?.iter().map(ask)).await?;
+    Ok(Report::merge(&reports, 0))
 }
 
 /// Finds the pods of the busiest clients by their addresses, among the pods that the user may list.

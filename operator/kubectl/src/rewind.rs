@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
+use standby_api::backup::CONDITION_RESTORED;
 use standby_api::v1alpha1::{Interface, StandbyCluster};
 use standby_diagnosis::client::Login;
 use standby_rewind::etcd::{self, Etcd, Keys, Plan};
@@ -20,7 +21,7 @@ use self::advice::Advice;
 use self::route::Route;
 use crate::cli::Rewind;
 use crate::client::ApiClient;
-use crate::cluster::full_name;
+use crate::cluster::{condition, full_name};
 use crate::connect::login;
 use crate::diagnosis::activity;
 use crate::document::Header;
@@ -137,12 +138,27 @@ async fn find_copy(
     } else if copy.spec.interface != cluster.spec.interface {
         "has another interface"
     } else {
-        return Ok(copy);
+        return check_restored(&copy).map(|()| copy);
     };
     Err(Error::Usage(format!(
         "--from {} {problem}",
         full_name(&copy)
     )))
+}
+
+/// Refuses a copy that may hold other data than its `spec.bootstrap` asks for.
+fn check_restored(copy: &StandbyCluster) -> Result<()> {
+    let status = copy.status.as_ref();
+    let why = match status.and_then(|status| condition(status, CONDITION_RESTORED)) {
+        _ if copy.spec.bootstrap.is_none() => return Ok(()),
+        Some(restored) if restored.status == "True" => return Ok(()),
+        Some(restored) => format!("{}: {}", restored.reason, restored.message),
+        None => "its restore has not been reported".to_owned(),
+    };
+    Err(Error::Refused {
+        why: format!("--from {} is not restored: {why}", full_name(copy)),
+        suggestion: Some("wait for its restore, or restore a copy under a new name".to_owned()),
+    })
 }
 
 /// Runs `work`, or fails with `message` when a signal arrives. Dropping `work` then removes its
@@ -196,6 +212,7 @@ impl<'a> Run<'a> {
         let options = zeo::Options {
             apply: args.apply,
             skip_check: args.skip_check,
+            allow_unrelated: args.allow_unrelated,
             display: self.display(),
         };
         let work = zeo::rewind(open(self.cluster).await?, source, options);
@@ -211,27 +228,35 @@ impl<'a> Run<'a> {
         login(self.api, cluster, user, password).await
     }
 
-    /// Returns a warning if other clients use the selected keys. A rewind of one key is atomic, and needs none.
-    async fn check_other_clients(&self, login: Option<Login>) -> Option<String> {
-        let prefix = match flags::keys(self.args)? {
-            Keys::One(_) => return None,
+    /// Returns the reason to refuse `--apply` if other clients use the keys, or may.
+    async fn other_clients(&self, login: Option<Login>) -> Result<Option<String>> {
+        let keys = match flags::saved_file(self.args) {
+            _ if self.args.with_clients => return Ok(None),
+            Some((file, _)) => {
+                Keys::of_file(file).map_err(|cause| self.advice.explain(cause, None))?
+            }
+            None => flags::keys(self.args).expect("the flags were checked"),
+        };
+        let prefix = match keys {
+            // A rewind of one key is atomic.
+            Keys::One(_) => return Ok(None),
             Keys::Prefix(prefix) => prefix,
             Keys::All => Vec::new(),
         };
         let finding = match activity(self.api, self.cluster, login, &prefix).await {
-            Some(load) if load.watchers == 0 && load.writes == 0 => return None,
-            Some(load) => format!(
+            Ok(load) if load.watchers == 0 && load.writes == 0 => return Ok(None),
+            Ok(load) => format!(
                 "other clients use these keys (watchers: {}, writes in {ACTIVITY_WINDOW:?}: {})",
                 load.watchers, load.writes
             ),
-            None => {
-                "cannot check for other clients of these keys, which needs the root role".to_owned()
-            }
+            Err(error) => format!(
+                "cannot check for other clients of these keys, which needs the root role ({error})"
+            ),
         };
-        Some(format!(
-            "{finding}; they see a partial result, on which Kubernetes' garbage collector deletes objects, \
-             so stop a kube-apiserver first"
-        ))
+        Ok(Some(format!(
+            "{finding}; they would see a partial result, on which Kubernetes' garbage collector \
+             deletes objects. Stop them, or pass --with-clients"
+        )))
     }
 
     async fn etcd_client(
@@ -249,24 +274,20 @@ impl<'a> Run<'a> {
         let mut etcd = self.etcd_client(self.cluster, login.clone()).await?;
         etcd.identity = self.cluster.uid();
         etcd.skips_conflicts = self.args.skip_conflicts;
-        let warning = Box::pin(self.check_other_clients(login)).await;
-        if let Some(warning) = warning
-            .as_ref()
-            .filter(|_| self.args.apply && !self.args.quiet)
-        {
-            // The user can still interrupt the command. A closed pipe is ignored.
-            let _ = writeln!(std::io::stderr(), "warning: {warning}");
+        let mut obstacle = Box::pin(self.other_clients(login)).await?;
+        if let Some(why) = obstacle.take_if(|_| self.args.apply) {
+            let suggestion = None;
+            return Err(Error::Refused { why, suggestion });
         }
-        let with_warning = |mut report: Report| {
-            report.warnings.extend(warning);
-            report
-        };
         let plan = self.plan(&mut etcd).await?;
         let file_to_apply = plan.file().map(Path::to_owned);
         let given_file = flags::saved_file(self.args).map(|(path, _)| path);
         let file = file_to_apply.as_deref().or(given_file).map(Path::to_owned);
         if !self.args.apply {
-            return Ok((with_warning(plan.preview()), file));
+            let mut report = plan.preview();
+            let warning = obstacle.map(|why| format!("--apply would refuse: {why}"));
+            report.warnings.extend(warning);
+            return Ok((report, file));
         }
         if let Some(path) = &file_to_apply
             && given_file.is_none()
@@ -282,7 +303,7 @@ impl<'a> Run<'a> {
         let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
         let report =
             applied.map_err(|cause| self.advice.explain(cause, file_to_apply.as_deref()))?;
-        Ok((with_warning(report), file))
+        Ok((report, file))
     }
 
     /// Reads the changes from the file of an earlier run, or finds them by comparing the keys.

@@ -47,7 +47,7 @@ pub(super) struct Difference {
     /// The objects that did not exist at the target.
     newer: RoaringTreemap,
     /// Whether any object has the same revision in the cluster and at the target.
-    shares_revisions: bool,
+    pub shares_revisions: bool,
     report: Report,
     display: Display,
 }
@@ -76,11 +76,6 @@ impl Difference {
         }
         candidates |= difference.scan(session).await?;
         difference.compare(session, &candidates).await?;
-        if session.copy.is_some() && !difference.shares_revisions {
-            let warning =
-                "the copy shares no revision with the cluster, and may be another database";
-            difference.report.warnings.push(warning.to_owned());
-        }
         Ok(difference)
     }
 

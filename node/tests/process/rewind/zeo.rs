@@ -22,6 +22,7 @@ const BLOB: &[u8] = b"cZODB.blob\nBlob\n.N.";
 const APPLY: Options = Options {
     apply: true,
     skip_check: false,
+    allow_unrelated: false,
     display: DISPLAY,
 };
 
@@ -309,9 +310,9 @@ async fn a_copy_brings_back_what_was_deleted_and_packed() {
     let link = Link::to(&cluster);
     let mut site = Site::on(&cluster, 0).await;
     let from_copy =
-        async || zeo::rewind(at(&link), Source::Copy(at(&Link::to(&copy))), APPLY).await;
+        async |options| zeo::rewind(at(&link), Source::Copy(at(&Link::to(&copy))), options).await;
     let (wanted, target) = site.create().await;
-    assert_fails(from_copy().await, "Refused", "an empty database");
+    assert_fails(from_copy(APPLY).await, "Refused", "an empty database");
     Site::on(&copy, 0).await.create().await;
 
     site.set(0, folder([], 1)).await;
@@ -322,7 +323,13 @@ async fn a_copy_brings_back_what_was_deleted_and_packed() {
     };
     assert_eq!(pack(&mut site.0, &all).await.expect("pack").objects, 3);
     assert_fails(rewind(&link, target).await, "Gone", "packed beyond");
-    assert_eq!(from_copy().await.expect("rewind").counts.create, 3);
+    // The copy has the same objects, but was not restored from this cluster.
+    assert_fails(from_copy(APPLY).await, "Refused", "--allow-unrelated");
+    let allowed = Options {
+        allow_unrelated: true,
+        ..APPLY
+    };
+    assert_eq!(from_copy(allowed).await.expect("rewind").counts.create, 3);
     let (found, serial) = site.state().await;
     assert!(found == wanted);
 

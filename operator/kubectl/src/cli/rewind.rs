@@ -54,6 +54,12 @@ pub struct Rewind {
     /// For etcd, leave the keys that other clients change meanwhile, instead of stopping.
     #[arg(long)]
     pub skip_conflicts: bool,
+    /// For etcd, write although other clients watch or write the keys, and see a partial result.
+    #[arg(long)]
+    pub with_clients: bool,
+    /// For ZEO, accept a --from that shares no revision with the cluster.
+    #[arg(long, requires = "from")]
+    pub allow_unrelated: bool,
     /// For ZEO, do not check first that every reachable object and blob of the target can be loaded.
     #[arg(long)]
     pub skip_check: bool,

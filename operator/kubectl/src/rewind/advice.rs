@@ -29,13 +29,15 @@ impl<'a> Advice<'a> {
         format!("kubectl standby rewind {name} {target} --apply --cluster {name}")
     }
 
-    /// The command that resumes or undoes the rewind in `file`, as the same etcd user.
+    /// The command that resumes or undoes the rewind in `file`, as the same etcd user and beside the
+    /// same clients.
     fn file_command(&self, file: &Path, direction: Direction) -> String {
         let flag = match direction {
             Direction::Resume => "--resume",
             Direction::Undo => "--undo",
         };
         let mut words = vec![format!("{flag}={}", quoted(&file.display().to_string()))];
+        words.extend(self.args.with_clients.then(|| "--with-clients".to_owned()));
         if let Some(user) = &self.args.user {
             words.push(format!("--user={}", quoted(user)));
         }

@@ -16,6 +16,7 @@ pub(super) fn first_for_etcd(args: &Rewind) -> Option<&'static str> {
         ("--undo", args.undo.is_some()),
         ("--missing-only", args.missing_only),
         ("--skip-conflicts", args.skip_conflicts),
+        ("--with-clients", args.with_clients),
         ("--file", args.file.is_some()),
         ("--password-file", args.password_file.is_some()),
     ])
@@ -28,6 +29,7 @@ pub(super) fn first_for_zeo(args: &Rewind) -> Option<&'static str> {
         ("--tid", args.tid.is_some()),
         ("--before", args.before.is_some()),
         ("--skip-check", args.skip_check),
+        ("--allow-unrelated", args.allow_unrelated),
     ])
 }
 

@@ -1,6 +1,9 @@
 //! Checks the flags, output and advice of `rewind` against a scripted node. The rewinds themselves
 //! are tested against real nodes in `standby-node`.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use clap::Parser;
 use json_patch::merge;
 use serde_json::{Value, json};
@@ -9,7 +12,7 @@ use standby_kubectl::error::Result;
 use standby_kubectl::execute;
 use standby_kubectl::output::Output;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::fixtures::healthy;
 use crate::output::assert_snapshot;
@@ -58,41 +61,43 @@ fn answer(request: &Value, is_full: bool) -> (u16, Value) {
     )
 }
 
-/// Reports other clients of the keys.
-async fn serve_top(listener: TcpListener) -> std::io::Result<()> {
-    let mut stream = BufReader::new(listener.accept().await?.0);
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await? > 0 {}
-    let body = json!({"result": {"watchers": 61, "writes": 2}}).to_string() + "\n";
-    let response = format!(
-        "HTTP/1.1 200 -\r\ncontent-length: {}\r\n\r\n{body}",
-        body.len()
-    );
-    stream.write_all(response.as_bytes()).await
+/// The state of the scripted nodes.
+#[derive(Clone, Copy, PartialEq)]
+enum Nodes {
+    Idle,
+    /// Other clients watch and write the keys.
+    Busy,
+    Full,
+    /// Only the primary can be reached.
+    Partitioned,
 }
 
-/// Serves one connection, and returns the number of writes.
-async fn serve(listener: TcpListener, is_full: bool) -> std::io::Result<usize> {
-    let mut stream = BufReader::new(listener.accept().await?.0);
-    tokio::spawn(serve_top(listener));
-    let mut writes = 0;
+/// Serves one connection, and counts its writes.
+async fn serve(stream: TcpStream, nodes: Nodes, writes: Arc<AtomicUsize>) -> std::io::Result<()> {
+    let mut stream = BufReader::new(stream);
     loop {
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             if stream.read_line(&mut head).await? == 0 {
-                return Ok(writes);
+                return Ok(());
             }
         }
-        let length = head
-            .lines()
-            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let mut body = vec![0; length.expect("a length")];
-        stream.read_exact(&mut body).await?;
-        let request: Value = serde_json::from_slice(&body)?;
-        writes += usize::from(request["compare"].is_array());
-        let (status, body) = answer(&request, is_full);
-        let length = body.to_string().len();
-        let response = format!("HTTP/1.1 {status} -\r\ncontent-length: {length}\r\n\r\n{body}");
+        let (status, body) = if head.starts_with("GET") {
+            let load = u8::from(nodes == Nodes::Busy);
+            let top = json!({"watchers": 20 * load, "writes": load});
+            (200, json!({"result": top}))
+        } else {
+            let length = head
+                .lines()
+                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            let mut body = vec![0; length.expect("a length")];
+            stream.read_exact(&mut body).await?;
+            let request: Value = serde_json::from_slice(&body)?;
+            writes.fetch_add(request["compare"].is_array().into(), Ordering::SeqCst);
+            answer(&request, nodes == Nodes::Full)
+        };
+        let length = body.to_string().len() + 1;
+        let response = format!("HTTP/1.1 {status} -\r\ncontent-length: {length}\r\n\r\n{body}\n");
         stream.write_all(response.as_bytes()).await?;
     }
 }
@@ -106,13 +111,24 @@ fn parse(line: &str) -> std::result::Result<Arguments, clap::Error> {
 }
 
 /// Runs `rewind` with these arguments, and returns its output and the number of writes.
-async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, usize)> {
+async fn run(clusters: &[Value], line: &str, nodes: Nodes) -> Result<(String, usize)> {
+    let serial = if nodes == Nodes::Partitioned {
+        '2'
+    } else {
+        '?'
+    };
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let script = format!(
-        r#"case "$*" in *pod/db-2?:2379) echo "Forwarding from {} -> 2379"; exec sleep 60;; esac"#,
+        r#"case "$*" in *pod/db-{serial}?:2379) echo "Forwarding from {} -> 2379"; exec sleep 60;; esac"#,
         listener.local_addr().expect("an address")
     );
-    let node = tokio::spawn(serve(listener, is_full));
+    let writes = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&writes);
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            tokio::spawn(serve(stream, nodes, Arc::clone(&counted)));
+        }
+    });
     let arguments = parse(line).expect("the command line is valid");
     let mut client = Server::with(clusters).client();
     let mut printed = Vec::new();
@@ -124,7 +140,7 @@ async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, u
         &mut Output::to(arguments.global.output, &mut printed),
     )
     .await?;
-    let writes = node.await.expect("no panic").expect("valid requests");
+    let writes = writes.load(Ordering::SeqCst);
     Ok((String::from_utf8(printed).expect("text"), writes))
 }
 
@@ -132,18 +148,18 @@ async fn run(clusters: &[Value], line: &str, is_full: bool) -> Result<(String, u
 async fn only_apply_writes_and_it_names_the_undo() {
     let db = [cluster(&json!({}))];
     let line = "db --prefix /shop/ --revision 4711";
-    let (text, writes) = run(&db, line, false).await.unwrap();
+    let (text, writes) = run(&db, line, Nodes::Busy).await.unwrap();
     assert_snapshot("rewind.txt", &text);
     assert_eq!(writes, 0);
 
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().display().to_string();
     let apply = |file| format!("{line} --apply --cluster shop/db -q -o json --file {path}/{file}");
-    let (json, writes) = run(&db, &apply("it's"), false).await.unwrap();
+    let (json, writes) = run(&db, &apply("it's"), Nodes::Idle).await.unwrap();
     assert_snapshot("rewind.json", &json.replace(&path, "/tmp"));
     assert!(writes == 1 && directory.path().join("it's").exists());
 
-    let stopped = run(&db, &apply("full"), true).await.unwrap_err();
+    let stopped = run(&db, &apply("full"), Nodes::Full).await.unwrap_err();
     let hint = stopped.hint().unwrap();
     for flag in ["resume", "undo"] {
         let command = format!("rewind shop/db --{flag}='{path}/full' --apply --cluster shop/db");
@@ -151,6 +167,77 @@ async fn only_apply_writes_and_it_names_the_undo() {
             hint.contains(&command) && hint.contains("spec.etcd.quota"),
             "{hint}"
         );
+    }
+}
+
+#[tokio::test]
+async fn apply_is_refused_beside_other_clients_or_if_they_cannot_be_ruled_out() {
+    let db = [cluster(&json!({}))];
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("saved");
+    let apply = "db --apply --cluster shop/db -q";
+    let rewind = format!(
+        "{apply} --prefix /shop/ --revision 4711 -f {}",
+        file.display()
+    );
+    let assert_refused = async |line: &str| {
+        for (nodes, cause) in [
+            (Nodes::Busy, "other clients use"),
+            (Nodes::Partitioned, "cannot check"),
+        ] {
+            let error = run(&db, line, nodes).await.unwrap_err();
+            let text = error.to_string();
+            assert!(
+                text.contains(cause) && text.contains("--with-clients"),
+                "{text}"
+            );
+            assert_eq!(error.exit_code(), 4);
+        }
+    };
+    assert_refused(&rewind).await;
+    assert!(!file.exists());
+    let deliberate = format!("{rewind} --with-clients");
+    let (text, writes) = run(&db, &deliberate, Nodes::Busy).await.unwrap();
+    assert!(writes == 1 && text.contains("--with-clients"), "{text}");
+    assert_refused(&format!("{apply} --undo {}", file.display())).await;
+}
+
+/// A cluster whose `spec.bootstrap` asks for a restore.
+fn copy(name: &str, conditions: &Value) -> Value {
+    let bootstrap = json!({"restore": {"store": {"url": "s3://backups/standby"}}});
+    let status = json!({"conditions": conditions});
+    cluster(
+        &json!({"metadata": {"name": name}, "spec": {"bootstrap": bootstrap}, "status": status}),
+    )
+}
+
+fn restored(status: &str, reason: &str) -> Value {
+    json!([{"type": "Restored", "status": status, "reason": reason, "message": "why",
+        "lastTransitionTime": "2026-11-21T09:00:00Z"}])
+}
+
+#[tokio::test]
+async fn only_a_copy_that_its_restore_filled_or_that_asked_for_none_is_a_source() {
+    let live = json!({"conditions": restored("False", "NoArchive")});
+    let clusters = [
+        cluster(&json!({})),
+        cluster(&json!({"metadata": {"name": "live"}, "status": live})),
+        copy("filled", &restored("True", "Restored")),
+        copy("adopted", &restored("False", "NotRestored")),
+        copy("new", &json!([])),
+    ];
+    for (name, refusal) in [
+        ("live", None),
+        ("filled", None),
+        ("adopted", Some("is not restored: NotRestored: why")),
+        ("new", Some("has not been reported")),
+    ] {
+        let line = format!("db --all --from {name}");
+        match (run(&clusters, &line, Nodes::Idle).await, refusal) {
+            (Ok(_), None) => {}
+            (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
+            (result, _) => panic!("{name}: {result:?}"),
+        }
     }
 }
 
@@ -184,7 +271,7 @@ async fn each_refusal_names_its_cause_and_its_cure() {
         ("db --all --from db9", 3, "not found"),
         ("db --undo /dev/null", 4, "is not a rewind file"),
     ] {
-        let error = run(&clusters, line, false).await.unwrap_err();
+        let error = run(&clusters, line, Nodes::Idle).await.unwrap_err();
         let text = format!("{error} {}", error.hint().unwrap_or_default());
         assert!(
             text.contains(part) && error.exit_code() == code,

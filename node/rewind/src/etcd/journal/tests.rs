@@ -2,6 +2,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
+use crate::etcd::Keys;
 
 const FIXTURE: &[u8] = include_bytes!("version-1.jsonl");
 
@@ -42,6 +43,14 @@ fn version_1_is_written_privately_and_read() {
     assert_eq!(read(FIXTURE).unwrap(), changes());
     assert!(Writer::create(&path, "42").is_err());
     assert_eq!(directory.path().read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn the_keys_of_a_file_are_selected_by_their_shared_prefix() {
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, FIXTURE).unwrap();
+    let keys = Keys::of_file(file.path()).unwrap();
+    assert!(matches!(keys, Keys::Prefix(prefix) if prefix == b"/"));
 }
 
 #[test]
