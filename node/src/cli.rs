@@ -62,6 +62,11 @@ impl Command {
 pub fn run(limit_allocator: LimitAllocator) -> ExitCode {
     let command = Command::from_args(std::env::args_os().collect());
     let command = command.unwrap_or_else(|error| error.exit());
+    // Clients of other users need the caller's umask in a shared blob directory. Such a node restricts
+    // its data directory before it serves.
+    if !matches!(&command, Command::Serve(config) if config.zeo.server.shared_blob_dir) {
+        crate::permissions::restrict_new_files();
+    }
     // A node does this once it logs.
     if !matches!(command, Command::Serve(_)) {
         process::prepare();

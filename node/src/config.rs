@@ -22,6 +22,7 @@ use standby_store::limits::SEGMENT_MAX_BYTES;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::EnvFilter;
 
+use crate::file_system::FileSystemOptions;
 use crate::interfaces::{EtcdOptions, ZeoOptions};
 use crate::limits::{LOG_RETAIN_MIN_BYTES, SEGMENT_MIN_BYTES};
 use crate::logging::{self, LogFormat};
@@ -128,7 +129,8 @@ pub struct Config {
           required_unless_present_any = ["standalone", "insecure_loopback"])]
     pub tls_dir: Option<PathBuf>,
 
-    /// TLS mode of the client port.
+    /// TLS mode of the client port. Without --tls-dir, the flags for certificates decide, and must
+    /// provide the mode that is given here.
     #[arg(long, env = "STANDBY_CLIENT_TLS", value_enum, default_value_t = ClientTls::Mutual)]
     pub client_tls: ClientTls,
 
@@ -186,6 +188,10 @@ pub struct Config {
     /// and environment variables take precedence.
     #[arg(long, env = "STANDBY_CONFIG", value_name = "FILE")]
     pub config: Option<PathBuf>,
+
+    /// The flag for network file systems.
+    #[command(flatten)]
+    pub file_system: FileSystemOptions,
 
     /// The flags for TLS on the client ports.
     #[command(flatten)]
@@ -446,10 +452,17 @@ impl Config {
 
     /// Validates what clap cannot check.
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
+        let command = Self::command();
+        for (name, value) in std::env::vars_os() {
+            environment::check(&command, &name.to_string_lossy(), &value)?;
+        }
         self.interface.refuse_other_flags(matches)?;
         self.interface_options().check(self.standalone)?;
         self.check_name()?;
         self.check_client_tls()?;
+        if matches.value_source("client_tls") != Some(ValueSource::DefaultValue) {
+            self.check_tls_mode()?;
+        }
         self.check_segment_size()?;
         self.check_ha()?;
         let addresses = [
@@ -511,7 +524,31 @@ impl Config {
         if self.zeo.tls_cert.is_some() {
             return Err("--zeo-tls-cert cannot be used with --cert-file or --auto-tls".to_owned());
         }
+        let listen = &self.etcd.listen;
+        if listen.client_address().is_some() && listen.refuse_tls().is_ok() {
+            let flags = "--cert-file and --auto-tls require";
+            return Err(format!(
+                "{flags} an https or unixs URL in --listen-client-urls"
+            ));
+        }
         Ok(())
+    }
+
+    /// Refuses a `--client-tls` that promises more than the client ports do.
+    fn check_tls_mode(&self) -> Result<(), String> {
+        let is_provided = self.tls_dir.is_some() || self.zeo.tls_cert.is_some();
+        let missing = match self.client_tls {
+            ClientTls::Disabled => return Ok(()),
+            _ if is_provided => return Ok(()),
+            _ if !self.standalone => "--tls-dir",
+            _ if !self.tls.has_certificate() => "--cert-file or --auto-tls",
+            _ if self.etcd.listen.has_plaintext() => "https or unixs in every client URL",
+            ClientTls::Mutual if self.tls.trusted_ca_file.is_none() => "--trusted-ca-file",
+            _ => return Ok(()),
+        };
+        Err(format!(
+            "this --client-tls requires {missing}; add that, or choose a weaker mode such as disabled"
+        ))
     }
 
     /// An entry that does not fit in a log segment would be fatal.

@@ -37,6 +37,7 @@ use crate::limits::{
 };
 use crate::peers::network::Tcp;
 use crate::peers::{PeerContext, dialer, listener, loss_probe, mtu_probe, views};
+use crate::permissions::restrict_directory;
 use crate::replication::{ApplyJob, Command, LogJob, NodeReplication, Notification};
 use crate::tls::{ClientPortTls, Tls};
 use crate::{probe, repair};
@@ -90,11 +91,16 @@ fn run_with<I: Interface>(
         .enable_all()
         .build()
         .context("cannot start the runtime")?;
+    // Only the node's own flags say whether its blob directory is shared, and a transfer lacks them.
+    let is_transfer = stop.is_some();
     let signals = match stop {
         Some(stop) => Signals::from_token(stop),
         None => Signals::watch(runtime.handle())?,
     };
     let engine = engine::start::<I>(config, options, runtime.handle()).map_err(repair::advise)?;
+    if !is_transfer {
+        restrict_directories(config);
+    }
     let control_runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .thread_name("control")
@@ -104,6 +110,16 @@ fn run_with<I: Interface>(
     let result = runtime.block_on(serve(config, engine, control_runtime.handle(), signals));
     control_runtime.shutdown_background();
     result
+}
+
+/// Runs once the data is open, because a start that the data refuses changes no file.
+fn restrict_directories(config: &Config) {
+    let blob_dir = config.zeo.blob_dir.as_deref();
+    let shared = blob_dir.filter(|_| config.zeo.server.shared_blob_dir);
+    restrict_directory(&config.data_dir, shared);
+    if let (Some(private), None) = (blob_dir, shared) {
+        restrict_directory(private, None);
+    }
 }
 
 async fn serve<I: Interface>(

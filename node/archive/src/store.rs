@@ -108,6 +108,11 @@ impl Store {
         })
     }
 
+    /// Where the objects below `name` are, if the store is a directory.
+    pub fn local_dir(&self, name: &str) -> Option<PathBuf> {
+        Some(self.root.as_ref()?.join(self.path(name).ok()?.as_ref()))
+    }
+
     pub(crate) fn keys(&self) -> &Keys {
         &self.secrets.keys
     }

@@ -192,6 +192,14 @@ impl ClientTlsOptions {
         require("--cert-file", is_unused, tls)?;
         let is_unused = self.trusted_ca_file.is_some() && !may_verify;
         require("--trusted-ca-file", is_unused, to_trust)?;
+        for (flag, is_given) in [
+            ("--tls-min-version", self.tls_min_version.is_some()),
+            ("--tls-max-version", self.tls_max_version.is_some()),
+            ("--cipher-suites", self.cipher_suites.is_some()),
+        ] {
+            // A cluster has TLS unless its spec turns it off.
+            require(flag, is_given && standalone && !may_verify, to_trust)?;
+        }
         let hostnames = self.client_cert_allowed_hostname.is_some();
         for (flag, is_given) in [
             ("--client-cert-auth", self.client_cert_auth),

@@ -181,6 +181,41 @@ fn standalone_only_zeo_flags_are_refused_in_a_cluster() {
     }
 }
 
+#[test]
+fn tls_settings_apply_or_refuse_the_start() {
+    let with = |flags: &str| {
+        let flags = format!("--standalone --data-dir=d {flags}");
+        parse(&flags.split(' ').collect::<Vec<_>>())
+    };
+    let mixed = "--auto-tls --listen-client-urls=https://[::1]:1,http://[::1]:2";
+    let zeo = "--interface=zeo --zeo-tls-cert=c --zeo-tls-ca=a";
+    for (flags, missing) in [
+        ("--client-tls=mutual", "--cert-file"),
+        ("--client-tls=mutual --interface=zeo", "--cert-file"),
+        ("--client-tls=server-only", "--cert-file"),
+        ("--client-tls=mutual --auto-tls", "--trusted-ca-file"),
+        (&format!("--client-tls=server-only {mixed}"), "https"),
+        ("--auto-tls --listen-client-urls=http://[::1]:1", "an https"),
+        ("--tls-min-version=TLS1.3", "--cert-file"),
+        (&format!("--tls-min-version=TLS1.3 {zeo}"), "--cert-file"),
+    ] {
+        let error = with(flags).expect_err(flags);
+        assert!(error.contains(missing), "{flags}: {error}");
+    }
+    for flags in [
+        "--client-tls=disabled",
+        "--client-tls=server-only --auto-tls",
+        "--client-tls=mutual --auto-tls --trusted-ca-file=a",
+        &format!("--client-tls=mutual {zeo}"),
+        mixed,
+    ] {
+        with(flags).expect(flags);
+    }
+    let node = ["--data-dir=d", "--cluster-id=c", "--client-tls=mutual"];
+    let error = parse(&[&node, &LOOPBACK[..]].concat()).expect_err("no certificates");
+    assert!(error.contains("requires --tls-dir"), "{error}");
+}
+
 /// The loopback addresses that `--insecure-loopback` requires.
 const LOOPBACK: [&str; 7] = [
     "--insecure-loopback",

@@ -137,6 +137,8 @@ pub(super) fn start<I: Interface>(
 
 /// Opens the volume and binds it to the cluster. Also returns its format level.
 fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, ClusterId, u32)> {
+    let checked = config.file_system.check(&config.data_dir);
+    checked.context("--data-dir")?;
     let mut volume =
         Volume::open_for(&config.data_dir, &config.name, interface).context("--data-dir")?;
     let level = recovery::load_level(&volume, &Capabilities::own())?;

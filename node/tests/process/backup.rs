@@ -1,7 +1,7 @@
 //! Archiving a cluster to a directory, and restoring it to each kind of target.
 
 mod bad_input;
-mod bucket;
+pub mod bucket;
 mod clocks;
 mod drills;
 mod faults;

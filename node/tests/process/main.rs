@@ -36,6 +36,7 @@ mod lifecycle;
 mod lost_files;
 mod metrics;
 mod mirror;
+mod permissions;
 mod pressure;
 mod relay;
 mod released_data;

@@ -182,6 +182,16 @@ impl ListenOptions {
         }
     }
 
+    /// Whether a URL serves data without TLS.
+    #[must_use]
+    pub fn has_plaintext(&self) -> bool {
+        let lists = self
+            .lists()
+            .filter(|(.., traffic)| *traffic != Traffic::Metrics);
+        let mut sockets = lists.flat_map(|(_, urls, _)| &urls.sockets);
+        sockets.any(|socket| socket.plaintext)
+    }
+
     /// Refuses URLs with TLS, for a node that has no certificate. The texts contain etcd's.
     pub fn refuse_tls(&self) -> Result<(), String> {
         let has_tls = |urls: &Urls| urls.sockets.iter().any(|socket| socket.tls);

@@ -13,6 +13,7 @@ use crate::limits::{
     ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
     ARCHIVE_UNRELATED_MS,
 };
+use crate::permissions::restrict_directory;
 
 impl Archiver {
     pub(super) async fn keep_up(&self) -> Infallible {
@@ -59,12 +60,16 @@ impl Archiver {
             (state.archive.clone(), state.source_after(0))
         };
         let options = &self.options.store;
-        let archive = match known {
-            Some(known) => Archive::new(known.store().reopen(options)?, known.cluster_id()),
-            None => Archive::new(
-                Store::open(options)?,
-                &self.archive_id(source.as_ref()).await?,
-            ),
+        let archive = if let Some(known) = known {
+            Archive::new(known.store().reopen(options)?, known.cluster_id())
+        } else {
+            let store = Store::open(options)?;
+            let id = self.archive_id(source.as_ref()).await?;
+            if let Some(dir) = store.local_dir(&id) {
+                // Nothing waits for this, because the volume may hang.
+                std::thread::spawn(move || restrict_directory(&dir, None));
+            }
+            Archive::new(store, &id)
         };
         self.update(|state| state.archive = Some(archive.clone()));
         Ok(archive)

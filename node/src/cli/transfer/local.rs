@@ -38,7 +38,7 @@ pub(super) fn check_exists(data_dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The node's configuration. The environment is ignored: it may enable TLS or further ports.
+/// The node's configuration. Most of the environment is ignored: it may enable TLS or further ports.
 fn config(database: &Database, socket: &Path) -> Result<Config, clap::Error> {
     let fixed = [
         "standby-node",
@@ -61,7 +61,10 @@ fn config(database: &Database, socket: &Path) -> Result<Config, clap::Error> {
     let given = given
         .into_iter()
         .filter_map(|(flag, value)| Some(OsString::from_iter([flag.as_ref(), value?])));
-    let command = Config::command().mut_args(|arg| arg.env(None));
+    let command = Config::command().mut_args(|arg| match arg.get_id().as_str() {
+        "allow_network_file_system" => arg,
+        _ => arg.env(None),
+    });
     let args = fixed.into_iter().map(OsString::from).chain(given);
     Config::from_arg_matches(&command.try_get_matches_from(args)?)
 }

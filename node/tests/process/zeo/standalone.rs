@@ -113,23 +113,23 @@ async fn serves_a_unix_socket_probes_and_metrics() {
 }
 
 #[tokio::test]
-async fn variable_of_the_other_interface_is_refused_by_name() {
+async fn variables_that_would_be_ignored_are_refused_by_name() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let node = Command::new(binary())
-        .args([
-            "--standalone",
-            "--interface=zeo",
-            "--client-listen=127.0.0.1:0",
-            "--data-dir",
-        ])
-        .arg(dir.path())
-        .env("STANDBY_QUOTA_BACKEND_BYTES", "0")
-        .kill_on_drop(true)
-        .output();
-    let output = timeout(TIMEOUT, node).await.expect("the node exits");
-    let message = String::from_utf8(output.expect("start").stderr).expect("text");
-    let expected = "STANDBY_QUOTA_BACKEND_BYTES applies only to --interface etcd";
-    assert!(message.contains(expected), "{message}");
+    for (name, value, problem) in [
+        ("STANDBY_MAX_TXN_OPS", "1", "applies only to --interface"),
+        ("ETCD_CLIENT_CERT_AUTH", "true", "is ignored; did you mean"),
+    ] {
+        let node = Command::new(binary())
+            .args(["--standalone", "--interface=zeo"])
+            .args(["--client-listen=127.0.0.1:0", "--data-dir"])
+            .arg(dir.path())
+            .env(name, value)
+            .kill_on_drop(true)
+            .output();
+        let output = timeout(TIMEOUT, node).await.expect("the node exits");
+        let message = String::from_utf8(output.expect("start").stderr).expect("text");
+        assert!(message.contains(&format!("{name} {problem}")), "{message}");
+    }
 }
 
 #[tokio::test]

@@ -42,7 +42,8 @@ const OWNED_POD_FIELDS: [(&str, Option<&str>); 14] = [
 const OPEN_CONTAINER_FIELDS: [&str; 4] = ["name", "env", "securityContext", "volumeMounts"];
 /// The node's settings that an overlay may change. The others have a field in the spec, or
 /// determine the node's identity and role.
-const OPEN_VARIABLES: [&str; 12] = [
+const OPEN_VARIABLES: [&str; 13] = [
+    "STANDBY_ALLOW_NETWORK_FILE_SYSTEM",
     "STANDBY_AUTH_TOKEN",
     "STANDBY_AUTH_TOKEN_TTL",
     "STANDBY_BCRYPT_COST",

@@ -26,6 +26,7 @@ fn the_overlay_adds_to_the_pod_and_keeps_the_rest() {
         { "name": "STANDBY_AUTH_TOKEN", "value": "simple" },
         { "name": "STANDBY_AUTH_TOKEN_TTL", "value": "600" },
         { "name": "STANDBY_BCRYPT_COST", "value": "12" },
+        { "name": "STANDBY_ALLOW_NETWORK_FILE_SYSTEM", "value": "true" },
     ]);
     let overlay = template(&json!({
         "serviceAccountName": "db",
