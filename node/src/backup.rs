@@ -9,12 +9,30 @@ pub(crate) mod restore;
 mod state;
 pub(crate) mod verify;
 
-use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store};
+use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store, StoreOptions};
 use standby_control::archive::VOLUME_ERROR;
 use standby_core::VolumeId;
 
 use crate::config::STANDALONE_CLUSTER;
 use crate::limits::RESTORE_THREADS_MAX;
+
+/// The flag that decides whether a command reads unencrypted objects.
+#[derive(Debug, clap::Args)]
+struct Encryption {
+    /// Refuse unencrypted objects, which can be forged without a key. Default: true with
+    /// --encryption-dir.
+    #[arg(long, env = "STANDBY_REQUIRE_ENCRYPTION", value_name = "BOOL", num_args = 0..=1,
+          require_equals = true, default_missing_value = "true",
+          requires_if("true", "encryption_dir"))]
+    require_encryption: Option<bool>,
+}
+
+impl Encryption {
+    fn is_required(&self, store: &StoreOptions) -> bool {
+        self.require_encryption
+            .unwrap_or(store.encryption_dir.is_some())
+    }
+}
 
 /// The name of a standalone node's archive. It includes the volume's ID, because all standalone nodes
 /// have the same cluster ID.
@@ -79,15 +97,8 @@ async fn open_source(
     Ok((archive, cluster))
 }
 
-/// What a command that has read `archive` appends to its message of success.
-fn warnings(archive: &Archive, catalog: &Catalog) -> String {
+/// What a command that has read an archive appends to its message of success.
+fn warnings(catalog: &Catalog) -> String {
     let damage = catalog.damage().last();
-    let damage = damage.map(|error| format!("; warning: a backup is unusable, because {error}"));
-    let plain = archive.plain_object().map(|name| {
-        format!(
-            "; warning: the object {name} is not encrypted, so no key proves its origin; \
-             --require-encryption refuses such objects"
-        )
-    });
-    damage.into_iter().chain(plain).collect()
+    damage.map_or_default(|error| format!("; warning: a backup is unusable, because {error}"))
 }

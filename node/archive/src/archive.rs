@@ -5,13 +5,11 @@ mod audit;
 mod listing;
 mod restores;
 
-use std::sync::{Arc, OnceLock};
-
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, WRONG_KEY};
+use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED};
 use standby_core::{Entry, Epoch, Position};
 
 pub use self::audit::Audit;
@@ -34,8 +32,6 @@ pub struct Archive {
     store: Store,
     cluster_id: String,
     requires_encryption: bool,
-    /// The first unencrypted object that was read although there are keys.
-    plain: Arc<OnceLock<String>>,
 }
 
 /// An object that is ready to be uploaded.
@@ -64,7 +60,6 @@ impl Archive {
             store,
             cluster_id,
             requires_encryption: false,
-            plain: Arc::default(),
         }
     }
 
@@ -76,11 +71,6 @@ impl Archive {
     /// Whether new objects are encrypted.
     pub fn has_keys(&self) -> bool {
         self.store.keys().current().is_some()
-    }
-
-    /// The name of an unencrypted object that was read although there are keys.
-    pub fn plain_object(&self) -> Option<&str> {
-        self.plain.get().map(String::as_str)
     }
 
     /// The store.
@@ -263,12 +253,7 @@ impl Archive {
             let is_plain = object::key_id(&bytes).is_none();
             let payload = object::open(&name, bytes, archive.store.keys())?;
             if is_plain && archive.requires_encryption {
-                let message =
-                    format!("the object {name} is not encrypted, but encryption is required");
-                return Err(Error::new(WRONG_KEY, message));
-            }
-            if is_plain && archive.has_keys() {
-                archive.plain.get_or_init(|| name.clone());
+                return Err(Error::unencrypted(&name));
             }
             decode(&name, payload)
         })

@@ -54,6 +54,15 @@ impl Error {
         Self::new(reason::ARCHIVE_DAMAGED, message)
     }
 
+    /// The object `name` is not encrypted, although that is required.
+    pub fn unencrypted(name: &str) -> Self {
+        let message = format!(
+            "the object {name} is not encrypted, so no key proves its origin; to trust it anyway, set \
+             requireEncryption: false in the manifest's store, or pass --require-encryption=false"
+        );
+        Self::new(reason::WRONG_KEY, message)
+    }
+
     pub(crate) fn missing(name: &str) -> Self {
         Self::new(
             reason::ARCHIVE_DAMAGED,

@@ -64,6 +64,8 @@ async fn restore<I: Interface>(
     fill: impl AsyncFnOnce(&Volume) -> Result<(I::Machine, Filled)>,
 ) -> Result<Outcome> {
     let started_ms = unix_ms();
+    let checked = options.file_system.check(&options.data_dir);
+    checked.map_err(volume_error)?;
     let mut volume = open_volume::<I>(&options.data_dir, &options.name)?;
     if let Some(id) = &options.cluster_id {
         volume.bind(&ClusterId(id.clone())).map_err(volume_error)?;

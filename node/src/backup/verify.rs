@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{block_on, open_source, warnings};
+use super::{Encryption, block_on, open_source, warnings};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
 use crate::logging::Logging;
@@ -36,9 +36,8 @@ pub struct Options {
     #[arg(long, value_name = "ID")]
     source_cluster_id: Option<String>,
 
-    /// Refuse unencrypted objects, which can be forged without a key. Default: warn about them.
-    #[arg(long, requires = "encryption_dir")]
-    require_encryption: bool,
+    #[command(flatten)]
+    encryption: Encryption,
 
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]
@@ -105,7 +104,7 @@ impl<I: Interface> Scratch<I> {
 async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<Outcome> {
     let store = Store::open(&options.store)?;
     let named = options.source_cluster_id.as_deref();
-    let strict = options.require_encryption;
+    let strict = options.encryption.is_required(&options.store);
     let (archive, _) = open_source(store, named, None, I::NAME, strict).await?;
     let mut catalog = archive.catalog().await?;
     let (latest, earlier) = target::verification(&catalog)?;
@@ -153,7 +152,7 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
         rfc3339(base.unix_ms()),
         describe_mark(I::NAME, reached.mark),
         reached.duration_ms,
-        warnings(&archive, &catalog)
+        warnings(&catalog)
     );
     archive.mark_verified(&base, message.clone()).await?;
     Ok(Outcome {

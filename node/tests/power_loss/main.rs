@@ -9,6 +9,7 @@ mod cluster;
 mod disk;
 mod fuse;
 mod mount;
+mod network_file_system;
 mod phases;
 mod tree;
 mod writer;

@@ -24,12 +24,17 @@ pub struct Mount {
 
 impl Mount {
     pub fn new() -> Result<Self> {
-        let mounted = Self::on_loop_device();
+        Self::of_type("disk")
+    }
+
+    /// A mount that the kernel lists as the FUSE file system `name`.
+    pub fn of_type(name: &str) -> Result<Self> {
+        let mounted = Self::on_loop_device(name);
         mounted.context("power-loss tests need root, /dev/fuse, fusermount3 and a loop device")
     }
 
     /// The kernel passes `syncfs` on only to a mount that names a block device. It stays unused.
-    fn on_loop_device() -> Result<Self> {
+    fn on_loop_device(name: &str) -> Result<Self> {
         let backing = NamedTempFile::new()?;
         let dir = TempDir::new()?;
         backing.as_file().set_len(1 << 20)?;
@@ -38,6 +43,7 @@ impl Mount {
         config.acl = SessionACL::All;
         config.mount_options = vec![
             MountOption::FSName(device.clone()),
+            MountOption::Subtype(name.to_owned()),
             MountOption::CUSTOM("blkdev".to_owned()),
             MountOption::AutoUnmount,
         ];

@@ -31,14 +31,8 @@ pub(super) async fn fill<I: Interface>(
     let source_id = options.source_cluster_id.as_deref();
     let new_id = options.cluster_id.as_deref();
     let store = Store::open(&options.store)?;
-    let (archive, cluster) = open_source(
-        store,
-        source_id,
-        new_id,
-        I::NAME,
-        options.require_encryption,
-    )
-    .await?;
+    let strict = options.requires_encryption();
+    let (archive, cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
     let mut restorer = Restorer::<I> {
         catalog: archive.catalog().await?,
         archive,
@@ -89,7 +83,7 @@ pub(super) async fn fill<I: Interface>(
     let filled = Filled {
         cluster_id: Some(id.to_owned()),
         description: format!("the archive of the cluster {id}"),
-        warnings: incomplete.unwrap_or_default() + &warnings(&archive, &catalog),
+        warnings: incomplete.unwrap_or_default() + &warnings(&catalog),
         jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
     };
     Ok((machine, filled))

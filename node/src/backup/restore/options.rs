@@ -8,7 +8,9 @@ use standby_interface::units::parse_size;
 use standby_interface::{LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_MAX, cgroup_memory_limit};
 use standby_mirror::{Omissions, SourceOptions};
 
+use crate::backup::Encryption;
 use crate::config::InterfaceName;
+use crate::file_system::FileSystemOptions;
 use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
 use crate::logging::Logging;
 
@@ -16,7 +18,7 @@ use crate::logging::Logging;
 #[derive(Debug, Args)]
 #[group(id = "restore")]
 #[command(group(ArgGroup::new("import").args(["etcd_snapshot", "etcd_endpoints"]).conflicts_with_all([
-    "target", "source_cluster_id", "history", "base", "require_encryption"
+    "target", "source_cluster_id", "history", "base"
 ])))]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
@@ -101,9 +103,11 @@ pub struct Options {
     #[arg(long, value_name = "DIR")]
     zeo_blob_dir: Option<PathBuf>,
 
-    /// Refuse unencrypted objects, which can be forged without a key. Default: warn about them.
-    #[arg(long, requires = "encryption_dir")]
-    pub(super) require_encryption: bool,
+    #[command(flatten)]
+    encryption: Encryption,
+
+    #[command(flatten)]
+    pub(super) file_system: FileSystemOptions,
 
     /// Succeed without a change if the data directory already holds a database.
     #[arg(long)]
@@ -170,18 +174,29 @@ impl Options {
                 return Err(Error::configuration(message));
             }
         }
+        if let Some(path) = &self.etcd_snapshot
+            && self.requires_encryption()
+        {
+            return Err(Error::unencrypted(path));
+        }
         let has_url = self.store.url.is_some();
         let is_running = self.source.is_given();
         let refusal = if !has_url && !is_running && self.etcd_snapshot.is_none() {
             "--etcd-endpoints, --url or --etcd-snapshot is required"
         } else if has_url && is_running {
             "--url does not apply to --etcd-endpoints"
+        } else if is_running && self.requires_encryption() {
+            "--encryption-dir does not apply to --etcd-endpoints"
         } else if self.follow && !(is_running && self.revisions == Revisions::Keep) {
             "--follow needs --etcd-endpoints and --revisions keep"
         } else {
             return Ok(());
         };
         Err(Error::configuration(refusal))
+    }
+
+    pub(super) fn requires_encryption(&self) -> bool {
+        self.encryption.is_required(&self.store)
     }
 
     /// The format level of the new volume.

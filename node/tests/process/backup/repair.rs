@@ -89,23 +89,25 @@ async fn a_lost_object_or_a_regenerated_key_is_reported_and_followed_by_a_base()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn plain_objects_cause_a_warning_or_a_refusal_until_encryption_has_its_base() {
+async fn a_key_refuses_plain_objects_and_the_archiver_replaces_them() {
     let mut bucket = Bucket::encrypted();
     let keys = bucket.flags.pop().expect("the flag");
     let (cluster, archiver, _) = archived::<Client>(&bucket, 1, &[]).await;
     drop(archiver);
     bucket.flags.push(keys);
     let commands = [("restore", RESTORED), ("verify", VERIFIED)];
-    let strict = ["--require-encryption"];
+    let off = "--require-encryption=false";
     for (command, reason) in commands {
-        bucket
-            .run::<Client>(command, &[])
-            .await
-            .assert(reason, "is not encrypted");
-        bucket
-            .run::<Client>(command, &strict)
-            .await
-            .assert(WRONG_KEY, "is not encrypted");
+        for flags in [&[][..], &["--require-encryption"]] {
+            let refused = bucket.run::<Client>(command, flags).await;
+            refused.assert(WRONG_KEY, off);
+        }
+        let trusting = bucket.run::<Client>(command, &[off]).await;
+        trusting.assert(reason, "restored");
+    }
+    for source in ["--if-present", "--etcd-snapshot=etcd.db"] {
+        let refused = bucket.run::<Client>("restore", &[source]).await;
+        refused.assert(WRONG_KEY, "requireEncryption: false");
     }
     let archiver = bucket.archiver(&cluster, &[]).await;
     archiver
@@ -114,7 +116,7 @@ async fn plain_objects_cause_a_warning_or_a_refusal_until_encryption_has_its_bas
         .expect("reported");
     for (command, reason) in commands {
         bucket
-            .run::<Client>(command, &strict)
+            .run::<Client>(command, &[])
             .await
             .assert(reason, "restored");
     }
