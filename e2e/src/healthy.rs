@@ -226,15 +226,13 @@ impl Soak<'_> {
     }
 }
 
-/// Takes out of a restore's manifest the requests for which the hosts have no CPU left, and what
-/// prevents its deletion.
+/// Takes out of a restore's manifest the requests for which the hosts have no CPU left.
 fn beside_the_original(manifest: &str) -> Result<String> {
     let mut manifest: Value = serde_yaml::from_str(manifest)?;
     for (parent, field) in [
         ("metadata", "namespace"),
         ("spec", "resources"),
         ("spec", "relay"),
-        ("spec", "deletionProtection"),
     ] {
         if let Some(fields) = manifest[parent].as_object_mut() {
             fields.remove(field);

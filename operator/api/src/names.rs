@@ -35,6 +35,8 @@ pub const COMPONENT_OPERATOR: &str = "operator";
 
 /// PVC annotation: the cluster ID under which the volume was created (V10).
 pub const ANNOTATION_CLUSTER_ID: &str = "standby.dev/cluster-id";
+/// PVC annotation: hash of the `spec.bootstrap` that the volume's data began with.
+pub const ANNOTATION_BOOTSTRAP: &str = "standby.dev/bootstrap";
 /// PVC annotation: the storage class that the spec named. An admission webhook or a restore may have
 /// given the PVC another, which must not make the operator replace it again and again.
 pub const ANNOTATION_STORAGE_CLASS: &str = "standby.dev/storage-class";

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
 use standby_api::v1alpha1::{
-    Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
+    Deletion, Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
 };
 use standby_api::{names, quantity};
 use tokio::time::{Instant, sleep};
@@ -58,6 +58,7 @@ pub(crate) async fn restore<W: Write>(
         };
         return output.write(&text).map(|()| None);
     }
+    refuse_retained_pvcs(client, &args.name).await?;
     let Some(created) = client.create(&serde_json::from_value(manifest)?).await? else {
         return Err(Error::Refused {
             why: format!("{}/{} exists already", client.namespace, args.name),
@@ -120,22 +121,57 @@ fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<Stand
     Ok(source)
 }
 
+async fn list_pvcs(
+    client: &ApiClient,
+    namespace: &str,
+    labels: &str,
+) -> Result<Vec<PersistentVolumeClaim>> {
+    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.kube.clone(), namespace);
+    let params = ListParams::default().labels(labels);
+    let call = ApiCall::new("list", "persistentvolumeclaims", Some(namespace));
+    let list = with_timeout(limits::API_CALL_MS, call, api.list(&params)).await?;
+    Ok(list.items)
+}
+
+/// Fails if a deleted cluster with this name has left PVCs. The operator adopts those that the same
+/// request has filled, which may have other data by now.
+async fn refuse_retained_pvcs(client: &ApiClient, name: &str) -> Result<()> {
+    let namespace = &client.namespace;
+    let labels = format!("{}={name}", names::LABEL_CLUSTER);
+    // A user who may not list PVCs learns of them from the condition `Restored`.
+    let pvcs = list_pvcs(client, namespace, &labels).await;
+    let retained = pvcs.iter().flatten().find(|pvc| {
+        let mut owners = pvc.owner_references().iter();
+        pvc.metadata.deletion_timestamp.is_none() && owners.all(|it| it.kind != "StandbyCluster")
+    });
+    match retained {
+        Some(pvc) if client.get(namespace, name).await?.is_none() => Err(Error::Refused {
+            why: format!(
+                "PVC {namespace}/{} holds the data of a deleted cluster with this name",
+                pvc.name_any()
+            ),
+            suggestion: Some(format!(
+                "choose another name, or DESTROY that data first: kubectl -n {namespace} delete pvc \
+                 -l {labels}"
+            )),
+        }),
+        _ => Ok(()),
+    }
+}
+
 /// Raises `storage.size` to what the source's volumes have grown to, so that the data fits.
 async fn adopt_grown_size(client: &ApiClient, source: &mut StandbyCluster) -> Result<()> {
     let Some(max) = source.spec.storage.max_size.clone() else {
         return Ok(());
     };
     let namespace = source.namespace().unwrap_or_default();
-    let api: Api<PersistentVolumeClaim> = Api::namespaced(client.kube.clone(), &namespace);
     let own = format!(
         "{}={},!{}",
         names::LABEL_CLUSTER,
         source.name_any(),
         names::LABEL_GROUP
     );
-    let params = ListParams::default().labels(&own);
-    let call = ApiCall::new("list", "persistentvolumeclaims", Some(&namespace));
-    let pvcs = with_timeout(limits::API_CALL_MS, call, api.list(&params)).await?;
+    let pvcs = list_pvcs(client, &namespace, &own).await?;
     let size = &mut source.spec.storage.size;
     let requests = pvcs
         .into_iter()
@@ -168,6 +204,15 @@ fn manifest(
                 "left out, because a copy cannot share them with its source: {removed}"
             ));
         }
+        // Retained volumes would be in the way of the next copy with this name.
+        if spec.storage.deletion_policy == Deletion::Retain || spec.deletion_protection {
+            notes.push(
+                "deleting the copy deletes its volumes; if it replaces its source, set \
+                 storage.deletionPolicy: Retain, and deletionProtection if you need it"
+                    .into(),
+            );
+        }
+        (spec.storage.deletion_policy, spec.deletion_protection) = (Deletion::Delete, false);
         // A cloud trusts a ServiceAccount by its name, and the operator names it after the cluster.
         let identity = backup_spec(source)?.store.workload_identity.as_ref();
         if let Some(identity) = identity.filter(|identity| identity.service_account_name.is_none())
@@ -184,10 +229,6 @@ fn manifest(
                 "in your cloud, let the copy's ServiceAccounts access the store: {accounts}"
             ));
         }
-    }
-    // `onCreate` would take precedence over `bootstrap`, and restore the latest state instead of the target.
-    if let Some(backup) = &mut spec.backup {
-        backup.on_create = None;
     }
     let defaults = json!(StandbyClusterSpec::for_unread());
     let mut spec: Map<String, Value> = serde_json::from_value(json!(spec))?;

@@ -144,7 +144,7 @@ fn install_manifest(objects: &str) -> String {
     let objects = managed_by_kubectl(objects);
     format!(
         "# Standby {VERSION}. Install or upgrade it with `kubectl apply -f install.yaml`.\n\
-         # `kubectl delete -f install.yaml` also deletes the CRDs, and so every cluster's data.\n\
+         # `kubectl delete -f install.yaml` also deletes the CRDs, and so every cluster.\n\
          apiVersion: v1\nkind: Namespace\nmetadata:\n  name: {OPERATOR_NAMESPACE}\n{objects}"
     )
 }

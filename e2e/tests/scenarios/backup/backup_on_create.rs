@@ -1,5 +1,5 @@
-//! One manifest with backups on a PVC keeps its data through three deletions. Without `onCreate`, the
-//! cluster starts empty and warns of the earlier archive.
+//! One manifest with backups on a PVC keeps its data through three deletions. With `onCreate: Empty`,
+//! the cluster starts empty and warns of the earlier archive.
 
 use standby_api::backup::{CONDITION_EARLIER_ARCHIVE, CONDITION_RESTORED};
 use standby_api::v1alpha1::reasons::BackupReason;
@@ -24,7 +24,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let shell = async |command| env.cluster.api.shell(&env.namespace, command).await;
     shell(PVC).await?;
     let single = "instances: 1\n  durability: Available";
-    let text = SAMPLE.replace("deletionProtection: true", single) + FAST;
+    let text = SAMPLE
+        .replace("deletionProtection: true", single)
+        .replace("  storage:\n", "  storage:\n    deletionPolicy: Delete\n")
+        .replace("    onCreate: RestoreIfPresent\n", "")
+        + FAST;
     let mut db = env.database_with(&text).await?;
     let message = backups::wait_for(&db, CONDITION_RESTORED, BackupReason::NoArchive).await?;
     let location = format!("file:///standby/{}/db on PVC backups", env.namespace);
@@ -51,9 +55,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .any(|condition| condition.type_ == CONDITION_EARLIER_ARCHIVE);
     ensure(!warns, || format!("{conditions:?}"))?;
     shell("kubectl delete sbc db").await?;
-    let db = env
-        .database_with(&text.replace("RestoreIfPresent", "Empty"))
-        .await?;
+    let db = env.database_with(&(text + "    onCreate: Empty\n")).await?;
     let reason = BackupReason::ArchiveIgnored;
     let message = backups::wait_for(&db, CONDITION_EARLIER_ARCHIVE, reason).await?;
     ensure(message.contains(&format!("--cluster-id {last}")), || {

@@ -9,7 +9,7 @@ use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let text = manifest("db") + "    deletionPolicy: Retain\n";
+    let text = manifest("db");
     let mut fixture = env.fixture_with(&text).await?;
     fixture.mark_fault();
     let limit = format!("--timeout={}s", NAMESPACE_GONE_TIMEOUT.as_secs());
@@ -23,7 +23,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     ];
     api.kubectl(&delete).await?;
     let again = env.database_with(&text).await?;
-    // The Services and certificates are new, so the final reads need new clients.
+    // The Services are new, so the final reads need new clients.
     let outcome = fixture.load.check_at(&again).await?;
     outcome.expect_clean().map(drop)
 }

@@ -1,5 +1,5 @@
-//! `kubectl delete` removes all of a cluster's objects, and keeps the PVCs with `deletionPolicy:
-//! Retain`.
+//! `kubectl delete` keeps a cluster's PVCs and its CA, which one more command removes. With
+//! `deletionPolicy: Delete` nothing stays.
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
@@ -16,7 +16,8 @@ use standby_e2e::limits::NAMESPACE_GONE_TIMEOUT;
 use crate::runner::TestEnv;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    env.database("goes").await?;
+    let text = manifest("goes") + "    deletionPolicy: Delete\n";
+    env.database_with(&text).await?;
     remove(env, "goes").await?;
     let pvcs = names::<PersistentVolumeClaim>(env)
         .await
@@ -37,8 +38,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     )
     .await?;
 
-    let text = manifest("stays") + "    deletionPolicy: Retain\n";
-    env.database_with(&text).await?;
+    env.database("stays").await?;
     let before = names::<PersistentVolumeClaim>(env)
         .await
         .map_err(Error::Unexpected)?;
@@ -48,10 +48,16 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .map_err(Error::Unexpected)?;
     ensure(after == before && after.len() == 3, || {
         format!("PVCs before: {before:?}, after: {after:?}")
-    })
+    })?;
+    let shell = async |command| env.cluster.api.shell(&env.namespace, command).await;
+    shell("kubectl get secret stays-ca").await?;
+    shell("kubectl get events --field-selector reason=Retained | grep stays-3").await?;
+    shell("kubectl delete pvc,secret -l standby.dev/cluster=stays").await?;
+    let left = shell("kubectl get pvc,secret --output name").await?;
+    ensure(left.trim().is_empty(), || format!("left: {left}"))
 }
 
-/// Deletes a `StandbyCluster` and waits until its objects, except retained PVCs, are gone.
+/// Deletes a `StandbyCluster` and waits until its objects, except the retained ones, are gone.
 async fn remove(env: &TestEnv, name: &str) -> Result<()> {
     let api = &env.cluster.api;
     let limit = format!("--timeout={}s", NAMESPACE_GONE_TIMEOUT.as_secs());
@@ -76,6 +82,7 @@ async fn remove(env: &TestEnv, name: &str) -> Result<()> {
             if name == "goes" {
                 left.extend(names::<PersistentVolumeClaim>(env).await?);
             }
+            left.retain(|object| object != "stays-ca");
             if left.is_empty() {
                 Ok(())
             } else {

@@ -47,6 +47,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     api.helm(&uninstall).await?;
     // Removes what Helm keeps: the CRDs and the namespace.
     let remove = "kubectl delete sbc --all\n\
+                  kubectl delete pvc,secret -l standby.dev/cluster\n\
                   \"$KUBECTL\" delete --ignore-not-found -f install.yaml";
     shell(env, out, remove).await?;
 

@@ -117,14 +117,12 @@ async fn check_restore(env: &TestEnv, db: &Database<'_>, records: &Records) -> R
     backups::wait_until_restorable(db).await?;
     let restore = format!("restore copy --from {}", db.name);
     let manifest = plugin(env, &restore).await?;
-    ensure(manifest.contains("requireEncryption: true"), || {
+    ensure(manifest.contains("encryptionSecret") && !manifest.contains("requireEncryption: false"), || {
         "the restore accepts unencrypted objects".to_owned()
     })?;
     plugin(env, &format!("{restore} --apply --wait --timeout 4m")).await?;
     let copy = existing(env, "copy");
     records.expect_copy("copy", &copy.target().await?).await?;
-    copy.patch_spec(&json!({"deletionProtection": false}))
-        .await?;
     shell(db, "kubectl delete sbc copy").await.map(drop)
 }
 

@@ -132,7 +132,7 @@ pub struct StandbyClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub restored_from: Option<String>,
-    /// Set if backup.onCreate found no archive, so that the cluster uses spec.bootstrap or starts empty.
+    /// Set if backup.onCreate found no archive, so that the cluster starts empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore_fallback: Option<Box<RestoreFallback>>,
 

@@ -34,7 +34,7 @@ pub(crate) fn assess(ctx: Context<'_>) -> Situation {
 fn assess_phase(ctx: Context<'_>) -> Situation {
     let cluster = &ctx.observation.cluster;
     if cluster.deleting {
-        return Situation::new(Phase::Deleting, "the cluster is being deleted");
+        return view_recovery::assess_deletion(ctx);
     }
     match &ctx.observation.recorded {
         Recorded::Unknown => Situation::new(

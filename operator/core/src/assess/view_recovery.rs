@@ -10,7 +10,9 @@ use standby_core::{Epoch, Index, NodeId, View};
 use super::situation::{Situation, ViewRecovery};
 use crate::health::compatibility::has_other_interface;
 use crate::health::eligibility::{Obstacle, could_lead};
-use crate::model::{NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recovery};
+use crate::model::{
+    NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recorded, Recovery,
+};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, data_loss, longest_log, restore, takeover_grace};
 use crate::spec::requests::RecoveryApproval;
@@ -114,6 +116,20 @@ fn assess_first_view(ctx: Context<'_>) -> Situation {
             }
         }
     }
+}
+
+/// Assesses a cluster that is being deleted, and finds the volumes that it never used.
+pub(super) fn assess_deletion(ctx: Context<'_>) -> Situation {
+    let observation = ctx.observation;
+    let mut situation = Situation::new(Phase::Deleting, "the cluster is being deleted");
+    // A replica cluster has data without a view.
+    if observation.recorded == Recorded::Absent
+        && !observation.cluster.sites.is_replica()
+        && !restore::had_view(ctx)
+    {
+        situation.unused_volumes = unused_volumes(ctx);
+    }
+    situation
 }
 
 /// A restore gives only the first node its data. Without one, any node will do.

@@ -1,7 +1,7 @@
 //! Runs the pod that fills the first node's volume, and reports on it in the condition `Restored`.
 //!
-//! With `backup.onCreate: RestoreIfPresent`, the pod first looks at the cluster's own archive. If it
-//! finds none, that is recorded in the status, and only the stored record lets the cluster fall back.
+//! Without `spec.bootstrap`, the pod looks at the cluster's own archive (`backup.onCreate`). If it
+//! finds none, that is recorded in the status, and only the stored record lets the cluster start empty.
 
 use jiff::SignedDuration;
 use standby_api::backup::{CONDITION_RESTORED, RestoreFallback};
@@ -13,7 +13,6 @@ use super::{Inputs, Pass, State, identity};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
-use crate::spec::backup::Archive;
 use crate::status::fields::{truncate, truncate_text};
 
 /// The schema's maximum length of a cluster ID.
@@ -24,20 +23,10 @@ impl<'a> Inputs<'a> {
         Context::new(self.observation, self.tracker, self.moment.now)
     }
 
-    /// The archive that `backup.onCreate` restores from.
-    fn own_archive(self) -> Option<&'a Archive> {
-        let backups = &self.cluster.backups;
-        backups
-            .archive
-            .as_ref()
-            .filter(|_| backups.restores_if_present)
-    }
-
     /// The pod that should fill the PVC with this UID.
     fn restore_pod(self, uid: &str) -> Option<TaskObjects> {
         let backups = &self.cluster.backups;
-        if backups.restores_if_present && !restore::falls_back(self.context()) {
-            let archive = self.own_archive()?;
+        if let Some(archive) = backups.archive_to_restore() {
             return Some(backup::restore_if_present(self.cluster, archive, uid));
         }
         backup::restore(self.cluster, backups.bootstrap.as_ref()?, uid)
@@ -45,7 +34,7 @@ impl<'a> Inputs<'a> {
 
     /// The record that the spec's store has no archive for the PVC with this UID, if that is known.
     fn fallback(self, uid: &str, pod: Option<&TaskPod>) -> Option<Box<RestoreFallback>> {
-        let archive = self.own_archive()?;
+        let archive = self.cluster.backups.archive_to_restore()?;
         let record = RestoreFallback::new(uid, backup::location(self.cluster, &archive.store));
         // A pod that was built from an earlier spec may have listed another location.
         let has_found_none = |pod: &TaskPod| {
@@ -88,8 +77,8 @@ impl Pass<'_> {
             fallback = uid.and_then(|uid| inputs.fallback(uid, pod));
             match (inputs.pod(Task::Restore), pod) {
                 (Some(_), None) => self.delete(Task::Restore, "its volume is gone"),
-                // The pod found no archive. It is kept until the stored status records that.
-                _ if fallback.is_some() && !restore::falls_back(inputs.context()) => {}
+                // The pod found no archive. It is kept, because the status may not be stored yet.
+                _ if fallback.is_some() => {}
                 _ => self.run_restore(node, pod),
             }
         } else if (inputs.facts.stored.as_ref()).is_some_and(|stored| stored.epoch.is_some()) {
@@ -150,12 +139,20 @@ impl Pass<'_> {
             restore::missing_data(ctx).filter(|_| inputs.plan.phase == Phase::AwaitingNodes);
         let previous = inputs.previous_condition(CONDITION_RESTORED);
         let fallback = self.status.restore_fallback.as_deref();
-        let bootstrap = inputs.observation.cluster.bootstrap.as_ref();
-        let had_view = bootstrap.is_some_and(|bootstrap| bootstrap.had_view);
+        let has_other_source = restore::had_view(ctx) || inputs.cluster.sites.is_replica();
+        let first = inputs.observation.cluster.wanted.first();
+        let first = first.and_then(|name| inputs.observation.node(name));
+        let is_adopted = first.is_some_and(|node| !node.pvc_created_for_cluster);
+        let not_restored = State::fails(
+            Reason::NotRestored,
+            "nothing was restored, because the cluster has adopted volumes or copies another site",
+        );
         let state = if let Some(why) = missing_data {
             State::fails(Reason::VolumeError, why)
+        } else if is_adopted && exit.is_some_and(|exit| exit.succeeded && exit.index.is_none()) {
+            not_restored
         } else if let Some(exit) = exit.filter(|exit| exit.succeeded) {
-            success(inputs, exit, fallback)
+            success(inputs, exit)
         } else if let Some(exit) = exit.filter(|_| is_pod_failing) {
             failure(inputs, exit)
         } else if is_awaited {
@@ -170,19 +167,13 @@ impl Pass<'_> {
             return self.keep_condition(previous);
         } else if restore::first_node(ctx).is_some() {
             State::holds(Reason::Restored, "the first node has the data")
-        } else if previous.is_none() && had_view && backups.bootstrap.is_none() {
-            // `backup.onCreate` was set on a running cluster, so there is nothing to report.
+        } else if previous.is_none() && has_other_source && backups.bootstrap.is_none() {
+            // `backup.onCreate` does not apply to a running cluster or a replica cluster.
             return;
         } else {
-            State::fails(
-                Reason::NotRestored,
-                "nothing was restored, because the cluster has adopted volumes or copies another \
-                 site",
-            )
+            not_restored
         };
-        // A cluster that `backup.onCreate` has restored does not follow the etcd of `spec.bootstrap`.
-        let is_from_archive = backups.restores_if_present && self.status.restored_from.is_some();
-        if state.reason == Reason::Restored && backups.followed().is_some() && !is_from_archive {
+        if state.reason == Reason::Restored && backups.followed().is_some() {
             let message = format!("{}; the nodes are starting", state.message);
             return self.publish_restore(&State::fails(Reason::Restoring, message));
         }
@@ -201,6 +192,8 @@ impl Pass<'_> {
         let message = format!("{}: {}", state.reason, state.message);
         let (event, headline) = match state.reason {
             Reason::Restored => (Some(EventReason::Restored), None),
+            // Retained volumes are newer than the backups, so only an explicit request is missed.
+            Reason::NotRestored if self.inputs.cluster.backups.restores_if_present => (None, None),
             Reason::NotRestored => (Some(EventReason::RestoreFailed), None),
             Reason::NoArchive => (Some(EventReason::NoArchive), None),
             Reason::Restoring => {
@@ -233,31 +226,27 @@ impl Pass<'_> {
 
 /// The state after a successful restore. Its message names the location that `backup.onCreate`
 /// looked at, because a wrong one would otherwise go unnoticed.
-fn success(inputs: Inputs<'_>, exit: &Exit, fallback: Option<&RestoreFallback>) -> State {
-    let own = inputs.own_archive().filter(|_| exit.cluster_id.is_some());
-    let message = match (fallback, own) {
-        (Some(RestoreFallback { location, .. }), _) => {
-            format!("there was no archive at {location}; {}", exit.message)
-        }
-        (None, Some(archive)) => {
+fn success(inputs: Inputs<'_>, exit: &Exit) -> State {
+    let message = match inputs.cluster.backups.archive_to_restore() {
+        Some(archive) => {
             let location = backup::location(inputs.cluster, &archive.store);
             format!("{}; backup.onCreate looks at {location}", exit.message)
         }
-        (None, None) => exit.message.clone(),
+        None => exit.message.clone(),
     };
     State::holds(Reason::Restored, message)
 }
 
 fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
-    let is_own = inputs.own_archive().is_some() && !restore::falls_back(inputs.context());
-    if is_own && exit.reason == Reason::ArchiveAmbiguous.as_str() {
-        let fix = "backup.onCreate cannot choose: delete the cluster and its unfilled PVC, and create \
-                   it again without it, and with spec.bootstrap.restore.clusterId";
+    let backups = &inputs.cluster.backups;
+    if backups.restores_if_present && exit.reason == Reason::ArchiveAmbiguous.as_str() {
+        let fix = "backup.onCreate cannot choose: delete the cluster, and create it again with \
+                   spec.bootstrap.restore.clusterId";
         return State::fails(Reason::ArchiveAmbiguous, format!("{fix}; {}", exit.message));
     }
     // A process that the kernel killed has had no chance to name the cause.
-    let bootstrap = inputs.cluster.backups.bootstrap.as_ref();
-    let copies_etcd = !is_own && bootstrap.is_some_and(|bootstrap| bootstrap.etcd.is_some());
+    let bootstrap = backups.bootstrap.as_ref();
+    let copies_etcd = bootstrap.is_some_and(|bootstrap| bootstrap.etcd.is_some());
     if copies_etcd && exit.is_out_of_memory {
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
         return State::fails(Reason::SourceExceedsMemory, message);

@@ -100,6 +100,11 @@ pub enum Action {
         /// The node name.
         node: String,
     },
+    /// Annotate a PVC with the hash of `spec.bootstrap`.
+    RecordPvcBootstrap {
+        /// The node name.
+        node: String,
+    },
     /// Annotate a PVC with the storage class that the spec names now.
     RecordPvcClass {
         /// The node name.
@@ -177,6 +182,7 @@ impl Action {
             | Self::DeletePvc { node, .. }
             | Self::ExpandPvc { node, .. }
             | Self::OwnPvc { node }
+            | Self::RecordPvcBootstrap { node }
             | Self::RecordPvcClass { node }
             | Self::LabelPod { node, .. } => Some(node),
             _ => None,
@@ -267,6 +273,7 @@ impl fmt::Display for Action {
             Self::DeletePvc { node, .. } => write!(f, "delete PVC {node}"),
             Self::ExpandPvc { node, bytes } => write!(f, "expand PVC {node} to {bytes} bytes"),
             Self::OwnPvc { node } => write!(f, "own PVC {node}"),
+            Self::RecordPvcBootstrap { node } => write!(f, "record the bootstrap of PVC {node}"),
             Self::RecordPvcClass { node } => write!(f, "record the storage class of PVC {node}"),
             Self::LabelPod { node, role } => write!(f, "label pod {node} {role}"),
             Self::RetainPvcs { nodes } => write!(f, "retain PVCs {}", nodes.join(", ")),

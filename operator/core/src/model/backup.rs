@@ -10,6 +10,7 @@ use standby_core::{Index, Micros};
 
 use super::mirror::MirrorReport;
 use crate::resources::backup::{self, Task};
+use crate::resources::pvc;
 use crate::spec::validate::ValidatedCluster;
 
 /// The part of a restore that the planner depends on.
@@ -21,8 +22,8 @@ pub struct BootstrapFacts {
     pub restored_pvc: Option<String>,
     /// The UID of the PVC for which the stored status records that the spec's store has no archive.
     pub fallback_pvc: Option<String>,
-    /// There is no `spec.bootstrap` to fall back to.
-    pub falls_back_to_empty: bool,
+    /// The hash of `spec.bootstrap`, if that is set.
+    pub hash: Option<String>,
 }
 
 impl BootstrapFacts {
@@ -38,8 +39,7 @@ impl BootstrapFacts {
         // The record counts only while the spec still names the location that was searched.
         let fallback = stored.and_then(|status| status.restore_fallback.as_ref());
         let fallback = fallback.filter(|fallback| {
-            let archive = backups.archive.as_ref();
-            archive.is_some_and(|archive| {
+            backups.archive_to_restore().is_some_and(|archive| {
                 backup::location(cluster, &archive.store) == fallback.location
             })
         });
@@ -47,7 +47,7 @@ impl BootstrapFacts {
             had_view: stored.is_some_and(|status| status.epoch.is_some()),
             restored_pvc: None,
             fallback_pvc: fallback.map(|fallback| fallback.pvc_uid.clone()),
-            falls_back_to_empty: backups.bootstrap.is_none(),
+            hash: backups.bootstrap.as_deref().map(pvc::bootstrap_hash),
         })
     }
 }
@@ -134,6 +134,8 @@ pub struct Exit {
     pub message: String,
     /// The ID of the cluster whose backup was restored.
     pub cluster_id: Option<String>,
+    /// The index that a restore has reached. `None` if it has left a used volume alone.
+    pub index: Option<u64>,
 }
 
 impl Exit {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use standby_api::profile::Profile;
-use standby_api::v1alpha1::{Deletion, Durability, FailoverMode, Interface, StandbyCluster};
+use standby_api::v1alpha1::{Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
@@ -52,10 +52,9 @@ pub struct ClusterFacts {
     pub refused_pod: Option<String>,
     /// The cluster is being deleted.
     pub deleting: bool,
-    /// Volumes outlive the cluster.
+    /// `storage.deletionPolicy: Retain`: volumes outlive the cluster.
     pub retain_volumes: bool,
-    /// `spec.deletionProtection`: volumes outlive the cluster. Those of removed nodes still follow
-    /// `retain_volumes`.
+    /// `spec.deletionProtection`: volumes outlive the cluster under either policy.
     pub protected: bool,
     /// `durability: Available`: the primary may acknowledge writes alone when no standby is left
     /// (V7).
@@ -266,9 +265,6 @@ impl ClusterFacts {
 #[must_use]
 pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> ClusterFacts {
     let requests = object.metadata.annotations.as_ref().map(Requests::read);
-    // Honor `Retain` even in an edit that is invalid elsewhere: its author relies on it, and
-    // deleting a volume cannot be undone.
-    let retain = object.spec.storage.deletion_policy == Deletion::Retain;
     let all = || [cluster].into_iter().chain(&cluster.groups);
     let is_group = |spec: &&ValidatedCluster| spec.group.is_some() || spec.never_promoted;
     ClusterFacts {
@@ -297,7 +293,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         balance: BalanceFacts::default(),
         refused_pod: None,
         deleting: object.metadata.deletion_timestamp.is_some(),
-        retain_volumes: cluster.storage.retain || retain,
+        retain_volumes: cluster.storage.retain,
         protected: cluster.protected,
         may_go_alone: cluster.durability == Durability::Available,
         automatic: cluster.failover_mode == FailoverMode::Automatic,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use standby_core::{FOREIGN_VOLUME_MESSAGE, Micros};
+use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, Micros};
 
 /// The state of a pod's node container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -156,6 +156,10 @@ pub struct PvcFacts {
     pub deleting: bool,
     /// The `StandbyCluster` owns the PVC, so they are deleted together.
     pub owned: bool,
+    /// The cluster ID under which it was created (annotation `standby.dev/cluster-id`).
+    pub cluster_id: Option<ClusterId>,
+    /// The annotation `standby.dev/bootstrap`.
+    pub bootstrap: Option<String>,
     /// The name of the bound volume.
     pub volume: Option<String>,
     /// The volume's node affinity has been read. Until then the volume counts as bound to the host
@@ -192,6 +196,11 @@ pub struct PvcFacts {
 }
 
 impl PvcFacts {
+    /// Whether a deleted cluster with another history has left the PVC behind.
+    pub(crate) fn is_foreign(&self, cluster: &ClusterId) -> bool {
+        self.cluster_id.as_ref().is_some_and(|id| id != cluster)
+    }
+
     /// Whether the PVC has no volume yet.
     pub(crate) fn is_pending(&self) -> bool {
         self.volume.is_none() && self.capacity_bytes == 0

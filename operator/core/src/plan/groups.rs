@@ -137,7 +137,9 @@ impl Planner<'_> {
 /// The groups that are not in the spec, but still have a pod or a PVC that must be deleted.
 fn removed_groups(observation: &Observation) -> Vec<GroupFacts> {
     let cluster = &observation.cluster;
-    let is_left = |facts: &NodeFacts| facts.pod.is_some() || !cluster.retain_volumes;
+    let is_left = |facts: &NodeFacts| {
+        facts.pod.is_some() || super::pods::removable_pvc(observation, facts).is_some()
+    };
     let replicas = observation.replicas.iter();
     let names: BTreeSet<GroupName> = replicas
         .filter(|(_, facts)| is_left(facts))

@@ -66,6 +66,8 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     // This withdraws the view that `plan_view` has planned.
     planner.defer_view_changes_after_takeover();
 
+    // This precedes the release of a deleted cluster, after which no operator would act on its PVCs.
+    planner.record_bootstrap();
     // A step that would delete a working pod waits if the plan already deletes one. So the order
     // of the next steps is their priority, and the nodes that may take over have the highest.
     planner.plan_pods_and_volumes();

@@ -1,6 +1,7 @@
 //! Plans the creation and deletion of pods and PVCs. A PVC that may hold the only copy of an
 //! acknowledged write is never deleted.
 
+use standby_api::names;
 use standby_api::v1alpha1::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
@@ -82,20 +83,42 @@ impl Planner<'_> {
 
     fn release_cluster(&mut self) {
         let observation = self.ctx.observation;
-        let nodes: Vec<String> = observation
-            .all_nodes()
-            .filter(|(_, facts)| facts.pvc.is_some() && must_retain(observation, facts))
-            .map(|(name, _)| name.clone())
-            .collect();
+        let cluster = &observation.cluster;
+        let mut nodes = Vec::new();
+        for (name, facts) in observation.all_nodes() {
+            let Some(pvc) = &facts.pvc else { continue };
+            // A later cluster with this name would mistake such a PVC for data, or for its own restore.
+            if self.situation.unused_volumes.contains(name) {
+                if !pvc.owned {
+                    let why = "the cluster never started, so it holds no write";
+                    self.plan.act(Action::OwnPvc { node: name.clone() }, why);
+                }
+            } else if must_retain(observation, facts) {
+                nodes.push(name.clone());
+            }
+        }
+        let (why, authorities) = if cluster.retain_volumes {
+            ("storage.deletionPolicy is Retain", true)
+        } else if cluster.protected {
+            (PROTECTED, true)
+        } else {
+            (OTHER_INTERFACE, false)
+        };
+        let mut kept = Vec::from_iter(authorities.then(|| "the Secrets of the CAs".to_owned()));
         if !nodes.is_empty() {
-            let why = if observation.cluster.retain_volumes {
-                "storage.deletionPolicy is Retain"
-            } else if observation.cluster.protected {
-                PROTECTED
-            } else {
-                OTHER_INTERFACE
-            };
+            kept.insert(0, format!("the PVCs {}", nodes.join(", ")));
             self.plan.act(Action::RetainPvcs { nodes }, why);
+        }
+        if !kept.is_empty() {
+            let message = format!(
+                "{} stay, because {why}. A new cluster with this name adopts them. To remove them: \
+                 kubectl -n {} delete pvc,secret -l {}={}",
+                kept.join(" and "),
+                cluster.namespace,
+                names::LABEL_CLUSTER,
+                cluster.name
+            );
+            self.plan.emit(EventReason::Retained, message);
         }
         self.plan
             .act(Action::Release, "the cluster is being deleted");
@@ -321,21 +344,14 @@ impl Planner<'_> {
             self.plan
                 .act(Action::delete_pod(name, pod), "it is above spec.instances");
         }
-        let pvc = facts.pvc.as_ref().filter(|pvc| !pvc.deleting);
-        let Some(pvc) = pvc.filter(|_| facts.pod.is_none()) else {
+        let Some(pvc) = removable_pvc(observation, facts).filter(|_| facts.pod.is_none()) else {
             return;
         };
-        // A later cluster with this name would mistake a retained empty PVC for data, and skip its restore.
-        if pvc.is_pending() && facts.pvc_created_for_cluster && observation.cluster.retain_volumes {
-            let why = "it is above spec.instances, and never got a volume";
-            self.plan.act(Action::delete_pvc(name, pvc), why);
-        } else if !observation.cluster.retain_volumes {
-            if let Some(why) = situation.reason_to_keep_spare(facts) {
-                return self.plan.defer(format!("delete PVC {name}"), why);
-            }
-            let why = "it is above spec.instances, and storage.deletionPolicy is Delete";
-            self.plan.act(Action::delete_pvc(name, pvc), why);
+        if let Some(why) = situation.reason_to_keep_spare(facts) {
+            return self.plan.defer(format!("delete PVC {name}"), why);
         }
+        self.plan
+            .act(Action::delete_pvc(name, pvc), "it is above spec.instances");
     }
 
     fn update_role_label(&mut self, name: &str, facts: &NodeFacts) {
@@ -373,10 +389,18 @@ impl Planner<'_> {
     }
 }
 
+/// The PVC to delete when the node is removed. One of another history may be its last copy.
+pub(super) fn removable_pvc<'a>(
+    observation: &Observation,
+    facts: &'a NodeFacts,
+) -> Option<&'a PvcFacts> {
+    let pvc = facts.pvc.as_ref();
+    pvc.filter(|pvc| !pvc.deleting && !pvc.is_foreign(&observation.cluster.id))
+}
+
 /// Whether the node's PVC must outlive the cluster.
 fn must_retain(observation: &Observation, facts: &NodeFacts) -> bool {
     let cluster = &observation.cluster;
-    // Deleting the CRD deletes a protected cluster without asking the admission policies.
     cluster.retain_volumes || cluster.protected || has_other_interface(observation, facts)
 }
 

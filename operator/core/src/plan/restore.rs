@@ -1,4 +1,5 @@
-//! Holds the nodes back while the first one's volume is being filled.
+//! Holds the nodes back while the first one's volume is being filled, and records on the PVCs what
+//! their data began with.
 
 use super::planner::Planner;
 use crate::model::{Action, NodeFacts};
@@ -33,5 +34,25 @@ impl Planner<'_> {
             self.plan.act(create, why);
         }
         true
+    }
+
+    /// Annotates the PVCs that an earlier release has created, so that a later cluster with the same
+    /// `spec.bootstrap` adopts them.
+    pub(super) fn record_bootstrap(&mut self) {
+        let observation = self.ctx.observation;
+        let cluster = &observation.cluster;
+        let hash = cluster.bootstrap.as_ref().and_then(|it| it.hash.as_ref());
+        if hash.is_none() || !restore::had_view(self.ctx) {
+            return;
+        }
+        for (name, facts) in observation.all_nodes() {
+            if facts.pvc.as_ref().is_some_and(|pvc| {
+                pvc.bootstrap.as_ref() != hash && !pvc.deleting && !pvc.is_foreign(&cluster.id)
+            }) {
+                let node = name.clone();
+                let why = "the cluster has started on it";
+                self.plan.act(Action::RecordPvcBootstrap { node }, why);
+            }
+        }
     }
 }

@@ -445,7 +445,9 @@ impl Reconciler {
     fn emit_spec_error(&mut self) {
         let error = self.spec.error();
         let event = error.map(|message| Event::new(EventReason::Invalid, message));
-        self.emit_all(&event);
+        let refusal = self.spec.refusal();
+        let refusal = refusal.map(|message| Event::new(EventReason::RestoreFailed, message));
+        self.emit_all(&refusal.or(event));
     }
 
     fn emit_all<'a>(&mut self, events: impl IntoIterator<Item = &'a Event>) {

@@ -1,13 +1,16 @@
 //! Chooses the spec to reconcile with. An invalid edit must never stop a failover.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::v1alpha1::{RolloutStatus, StandbyCluster};
+use standby_api::names;
+use standby_api::v1alpha1::{Deletion, RolloutStatus, StandbyCluster};
 use standby_core::ClusterId;
 
 use super::pod_specs::PodSpecs;
 use crate::model::{Action, Observation};
 use crate::plan::Plan;
+use crate::resources::pvc::bootstrap_hash;
 use crate::spec::requests::Requests;
 use crate::spec::sites::Role;
 use crate::spec::validate::{
@@ -20,6 +23,8 @@ pub struct SpecContext<'a> {
     pub settings: &'a Settings,
     /// Returns the cluster ID of the existing view or retained PVCs, if any.
     pub adopted_id: &'a dyn Fn() -> Option<ClusterId>,
+    /// Returns the PVCs that an earlier cluster has left, each with its annotation `standby.dev/bootstrap`.
+    pub retained_pvcs: &'a dyn Fn() -> BTreeMap<String, Option<String>>,
     /// Returns the highest serial number among the existing pods and PVCs.
     pub highest_serial: &'a dyn Fn() -> u32,
     /// Returns the other cluster that has the object names with this prefix, if any.
@@ -38,6 +43,8 @@ pub struct ActiveSpec {
     /// The resource could not be deserialized, for example because another version wrote it.
     undecodable: bool,
     error: Option<String>,
+    /// Why the cluster must not adopt the retained PVCs. It then has no spec in effect.
+    refusal: Option<String>,
 }
 
 impl ActiveSpec {
@@ -60,12 +67,24 @@ impl ActiveSpec {
         self.error.as_deref()
     }
 
+    /// Why the cluster does not start on the retained PVCs, with the remedies.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&str> {
+        self.refusal.as_deref()
+    }
+
     pub(super) fn load(
         &mut self,
         resource: &StandbyCluster,
         decode_error: Option<&str>,
         context: &SpecContext<'_>,
     ) {
+        if self.cluster.is_none() {
+            self.refusal = refuse_retained_pvcs(resource, context);
+            if self.refusal.is_some() {
+                return;
+            }
+        }
         self.undecodable = decode_error.is_some();
         if let Some(error) = decode_error {
             return self.fall_back(resource, error, context);
@@ -177,6 +196,13 @@ impl ActiveSpec {
             valid.protected = true;
             self.derive();
         }
+        // The author of an invalid edit relies on `Retain` too, and a deletion cannot be undone.
+        if let Some(valid) = self.validated.as_mut().filter(|it| !it.storage.retain)
+            && resource.spec.storage.deletion_policy == Deletion::Retain
+        {
+            valid.storage.retain = true;
+            self.derive();
+        }
         // Leaked certificates must be revoked without waiting for the user to fix the spec.
         let revocation = requested_revocation(resource);
         if let Some(valid) = &mut self.validated
@@ -197,6 +223,36 @@ impl ActiveSpec {
     pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
         !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
     }
+}
+
+/// Refuses a new cluster whose retained PVCs did not begin with its `spec.bootstrap`.
+///
+/// This precedes the choice of the cluster ID and the creation of any object. So the cluster takes
+/// nothing from its predecessor, and deleting it again destroys nothing.
+fn refuse_retained_pvcs(resource: &StandbyCluster, context: &SpecContext<'_>) -> Option<String> {
+    let metadata = &resource.metadata;
+    let mut status = resource.status.iter();
+    let has_begun = status.any(|status| status.epoch.is_some() || !status.nodes.is_empty());
+    if has_begun || metadata.deletion_timestamp.is_some() {
+        return None;
+    }
+    let hash = bootstrap_hash(resource.spec.bootstrap.as_ref()?);
+    let mut pvcs = (context.retained_pvcs)();
+    pvcs.retain(|_, found| found.as_ref() != Some(&hash));
+    let (first, _) = pvcs.first_key_value()?;
+    let selection = format!(
+        "pvc -n {} -l {}={}",
+        metadata.namespace.as_ref()?,
+        names::LABEL_CLUSTER,
+        metadata.name.as_ref()?
+    );
+    Some(format!(
+        "PVC {first} holds the data of a deleted cluster, which is not known to have begun with this \
+         spec.bootstrap, so nothing was restored or started. Restore under another name; or start with \
+         the retained data: kubectl annotate {selection} --overwrite {}={hash}; or DESTROY that data, \
+         and restore: kubectl delete {selection}",
+        names::ANNOTATION_BOOTSTRAP
+    ))
 }
 
 fn requested_revocation(resource: &StandbyCluster) -> Option<String> {

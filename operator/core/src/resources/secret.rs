@@ -60,7 +60,7 @@ pub fn authority(cluster: &ValidatedCluster, authority: &Authority) -> Secret {
     named_authority(cluster, authority_name(&cluster.name), authority)
 }
 
-/// The Secret `name`, which holds a CA. That of a protected cluster has no owner, so that clients
+/// The Secret `name`, which holds a CA. If it is retained, it has no owner, so that clients
 /// and other sites can keep their certificates after a deletion.
 #[must_use]
 pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Authority) -> Secret {
@@ -77,7 +77,7 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
         ];
         keys.map(|key| (key.to_owned(), request.clone())).into()
     });
-    if cluster.protected {
+    if cluster.retains() {
         secret.metadata.owner_references = None;
         let labels = secret.metadata.labels.get_or_insert_default();
         labels.remove(meta::LABEL_RELEASE);

@@ -22,7 +22,7 @@ pub(crate) fn awaiting_data(ctx: Context<'_>) -> Option<&str> {
 }
 
 /// Whether `backup.onCreate` has found no archive for the first node's current PVC.
-pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
+fn falls_back(ctx: Context<'_>) -> bool {
     let cluster = &ctx.observation.cluster;
     let (Some(bootstrap), Some(first)) = (&cluster.bootstrap, cluster.wanted.first()) else {
         return false;
@@ -37,14 +37,11 @@ pub(crate) fn falls_back(ctx: Context<'_>) -> bool {
 /// Whether there is nothing to restore, so that the cluster starts empty. Once the cluster has had a
 /// view, the store may hold its data, so the record that there was no archive no longer counts.
 pub(crate) fn starts_empty(ctx: Context<'_>) -> bool {
-    let bootstrap = ctx.observation.cluster.bootstrap.as_ref();
-    bootstrap.is_some_and(|bootstrap| bootstrap.falls_back_to_empty)
-        && falls_back(ctx)
-        && !had_view(ctx)
+    falls_back(ctx) && !had_view(ctx)
 }
 
 /// Whether the status, the recorded view or any node shows that the cluster has had a view.
-fn had_view(ctx: Context<'_>) -> bool {
+pub(crate) fn had_view(ctx: Context<'_>) -> bool {
     let observation = ctx.observation;
     let bootstrap = observation.cluster.bootstrap.as_ref();
     bootstrap.is_some_and(|bootstrap| bootstrap.had_view)

@@ -29,8 +29,8 @@ pub struct Backups {
     pub archive: Option<Archive>,
     /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
     pub bootstrap: Option<Box<Bootstrap>>,
-    /// `spec.backup.onCreate` is `RestoreIfPresent`. This is set even if `spec.backup` is invalid, so
-    /// that the cluster does not start empty.
+    /// `spec.backup.onCreate` is not `Empty`, and no `spec.bootstrap` overrides it. This is set even if
+    /// `spec.backup` is invalid, so that the cluster does not start empty.
     pub restores_if_present: bool,
 }
 
@@ -39,6 +39,11 @@ impl Backups {
     #[must_use]
     pub fn may_restore(&self) -> bool {
         self.bootstrap.is_some() || self.restores_if_present
+    }
+
+    /// The archive that `backup.onCreate` restores from.
+    pub(crate) fn archive_to_restore(&self) -> Option<&Archive> {
+        self.archive.as_ref().filter(|_| self.restores_if_present)
     }
 
     /// The etcd that the cluster follows until its cutover.
@@ -93,7 +98,7 @@ pub(super) fn validate(
     errors: &mut Vec<Invalid>,
 ) -> Backups {
     let mut checker = Checker { name, errors };
-    let on_create = spec.backup.as_ref().and_then(|backup| backup.on_create);
+    let restores = |backup: &Backup| backup.on_create != Some(OnCreate::Empty);
     if let Some(bootstrap) = &spec.bootstrap {
         checker.bootstrap(bootstrap, spec.interface);
     }
@@ -103,7 +108,8 @@ pub(super) fn validate(
             .as_ref()
             .and_then(|backup| checker.archive(backup)),
         bootstrap: spec.bootstrap.clone(),
-        restores_if_present: on_create == Some(OnCreate::RestoreIfPresent),
+        restores_if_present: spec.bootstrap.is_none()
+            && spec.backup.as_deref().is_some_and(restores),
     }
 }
 

@@ -223,6 +223,13 @@ impl ValidatedCluster {
         }
     }
 
+    /// Whether the PVCs and the CAs outlive the cluster. Protection implies that, because deleting
+    /// the CRD deletes a cluster without asking the admission policies.
+    #[must_use]
+    pub fn retains(&self) -> bool {
+        self.storage.retain || self.protected
+    }
+
     /// Whether any node replicates through the feed port.
     #[must_use]
     pub fn serves_feed(&self) -> bool {

@@ -1,9 +1,10 @@
-//! The status of a cluster whose reconcile has panicked, so that nothing current is known about it.
+//! The status of a cluster without a plan: its reconcile has panicked, or it refuses its retained PVCs.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::backup::CONDITION_RESTORED;
 use standby_api::names;
-use standby_api::v1alpha1::reasons::HealthReason;
+use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
 use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
 
 use super::fields::truncate_text;
@@ -15,17 +16,51 @@ pub fn after_internal_error(
     error: &str,
     wall: Timestamp,
 ) -> StandbyClusterStatus {
-    let mut status = resource.status.clone().unwrap_or_default();
-    let message = truncate_text(&format!(
+    let message = format!(
         "a bug keeps the operator from reconciling this cluster, so it cannot fail over; the operator \
          keeps trying. Please report it: {error}"
-    ));
-    for (kind, state) in [
-        (names::CONDITION_READY, "Unknown"),
-        (names::CONDITION_AVAILABLE, "Unknown"),
-        (names::CONDITION_SAFE, "False"),
-        (names::CONDITION_STALLED, "True"),
-    ] {
+    );
+    let reason = HealthReason::InternalError.as_str();
+    let conditions = [
+        (names::CONDITION_READY, "Unknown", reason),
+        (names::CONDITION_AVAILABLE, "Unknown", reason),
+        (names::CONDITION_SAFE, "False", reason),
+        (names::CONDITION_STALLED, "True", reason),
+    ];
+    with_conditions(resource, conditions, &message, wall)
+}
+
+/// The status of a new cluster that does not start on the retained PVCs.
+#[must_use]
+pub fn after_refusal(
+    resource: &StandbyCluster,
+    refusal: &str,
+    wall: Timestamp,
+) -> StandbyClusterStatus {
+    let reason = BackupReason::RestoreFailed.as_str();
+    let not_restored = BackupReason::NotRestored.as_str();
+    let conditions = [
+        (names::CONDITION_READY, "False", reason),
+        (names::CONDITION_AVAILABLE, "False", reason),
+        (names::CONDITION_STALLED, "True", reason),
+        (CONDITION_RESTORED, "False", not_restored),
+    ];
+    let mut status = with_conditions(resource, conditions, refusal, wall);
+    status.observed_generation = resource.metadata.generation;
+    status.phase = Some("Waiting for user action: the restore failed".to_owned());
+    status.why = Some(truncate_text(refusal));
+    status
+}
+
+/// The stored status of `resource`, with each type of condition set to a status and a reason.
+fn with_conditions(
+    resource: &StandbyCluster,
+    wanted: [(&str, &str, &str); 4],
+    message: &str,
+    wall: Timestamp,
+) -> StandbyClusterStatus {
+    let mut status = resource.status.clone().unwrap_or_default();
+    for (kind, state, reason) in wanted {
         let conditions = &mut status.conditions;
         let previous = conditions
             .extract_if(.., |condition| condition.type_ == kind)
@@ -34,8 +69,8 @@ pub fn after_internal_error(
         conditions.push(Condition {
             type_: kind.to_owned(),
             status: state.to_owned(),
-            reason: HealthReason::InternalError.to_string(),
-            message: message.clone(),
+            reason: reason.to_owned(),
+            message: truncate_text(message),
             last_transition_time: unchanged
                 .map_or(Time(wall), |previous| previous.last_transition_time),
             observed_generation: resource.metadata.generation,

@@ -31,7 +31,7 @@ use standby_api::v1alpha1::StandbyClusterStatus;
 pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
 use self::inputs::Inputs;
-pub use self::internal_error::after_internal_error;
+pub use self::internal_error::{after_internal_error, after_refusal};
 pub use self::normalize::{differs, strip_numbers};
 use crate::model::Moment;
 use crate::model::Observation;

@@ -7,6 +7,7 @@ mod on_create;
 mod resources;
 mod restore;
 mod restore_option;
+mod retained;
 mod verification;
 
 use jiff::{SignedDuration, Timestamp};
@@ -116,6 +117,7 @@ impl World {
         let context = SpecContext {
             settings: &settings(),
             adopted_id: &|| None,
+            retained_pvcs: &std::collections::BTreeMap::new,
             highest_serial: &|| 3,
             name_conflict: &|_| None,
         };

@@ -1,6 +1,7 @@
 //! `backup.onCreate`: a new cluster starts empty only if its store was listed and has no archive.
 
 use serde_json::{Value, json};
+use standby_api::backup::RestoreFallback;
 use standby_api::names::ANNOTATION_FENCE;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::Position;
@@ -15,7 +16,7 @@ use crate::support::{ObservationExt, healthy_view, observed};
 const LOCATION: &str = "s3://backups/standby/shop/db";
 
 fn spec() -> Value {
-    json!({"backup": {"store": store(), "onCreate": "RestoreIfPresent"}})
+    json!({"backup": {"store": store()}})
 }
 
 /// The restore pod is listing the store.
@@ -67,7 +68,9 @@ impl World {
     }
 
     fn start(&mut self) {
+        let is_new = self.observation.node_of(1).pvc_created_for_cluster;
         self.observation = observed(Some(healthy_view()));
+        self.observation.node_of(1).pvc_created_for_cluster = is_new;
         self.observation.recorded_level = 2;
         (1..=3).for_each(|serial| self.observation.report_of(serial).capabilities.level_max = 2);
         self.pass();
@@ -87,7 +90,7 @@ fn pruned_cluster_is_restored_and_its_archiver_names_the_source() {
     assert!(world.condition("Restored").ends_with(LOCATION));
 
     // The next restore needs the source's ID to choose this cluster's archive.
-    world.edit(json!({"backup": {"store": store()}}));
+    world.edit(json!({"backup": {"store": store(), "onCreate": "Empty"}}));
     world.pass();
     assert_eq!(world.status.restored_from.as_deref(), Some("old"));
     assert_eq!(world.plan.actions, []);
@@ -175,29 +178,21 @@ fn empty_listing_counts_only_for_its_pvc_and_its_location() {
 }
 
 #[test]
-fn bootstrap_is_used_only_without_an_archive() {
-    let mut spec = spec();
-    spec["bootstrap"] = json!({"etcd": {"endpoints": ["https://a:2379"], "follow": true}});
-    let mut world = listing(spec.clone());
-    succeed(&mut world);
-    world.start();
-    world.assert_condition("Restored", "True Restored");
-    assert!(!world.has_pod(Task::Mirror));
-
-    let mut world = listing(spec);
-    world.find_no_archive();
-    for _ in 0..3 {
+fn bootstrap_wins() {
+    let backup = json!({"store": store(), "onCreate": "RestoreIfPresent"});
+    let restore = json!({"restore": {"store": store(), "target": {"revision": 7}}});
+    let etcd = json!({"etcd": {"endpoints": ["https://a:2379"]}});
+    for (bootstrap, flag) in [(restore, "--revision=7"), (etcd, "--etcd-endpoints")] {
+        let mut world = new_cluster_with(json!({"backup": backup, "bootstrap": bootstrap}));
+        // Release 0.9.0 has looked for an archive first, and found none.
+        let status = world.resource.status.insert(world.status.clone());
+        status.restore_fallback = Some(Box::new(RestoreFallback::new("pvc-1", LOCATION)));
         world.pass();
+        let arguments = world.restore_arguments();
+        assert!(arguments.contains(flag), "{arguments}");
+        assert!(!arguments.contains("--if-present"), "{arguments}");
         assert!(!world.starts_a_node());
-        world.assert_condition("Restored", "False Restoring");
     }
-    assert!(world.restore_arguments().contains("--etcd-endpoints"));
-    world.exit(Task::Restore, 0, &json!({"reason": "Restored"}));
-    world.pass();
-    assert!(world.starts_a_node());
-    assert!(world.condition("Restored").contains(LOCATION));
-    world.start_empty_nodes();
-    assert!(!world.records_a_view());
 }
 
 #[test]
@@ -227,6 +222,22 @@ fn retained_volumes_win() {
     world.pass();
     assert!(world.starts_a_node() && !world.has_pod(Task::Restore));
     world.assert_condition("Restored", "False NotRestored");
+    assert_eq!(world.events(), []);
+}
+
+#[test]
+fn only_retained_volume_counts_as_restored_only_if_the_pod_has_filled_it() {
+    for (index, condition) in [(None, "False NotRestored"), (Some(7), "True Restored")] {
+        let mut world = listing(spec());
+        world.observation.node_of(1).pvc_created_for_cluster = false;
+        let result = json!({"reason": "Restored", "index": index});
+        world.exit(Task::Restore, 0, &result);
+        world.pass();
+        world.assert_condition("Restored", condition);
+        assert!(world.starts_a_node());
+        world.start();
+        world.assert_condition("Restored", condition);
+    }
 }
 
 #[test]

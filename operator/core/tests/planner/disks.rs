@@ -51,8 +51,8 @@ fn surplus_node_gets_volume_expansion_and_certificates_while_needed() {
 }
 
 #[test]
-fn retain_keeps_every_surplus_pvc_but_a_new_one_without_a_volume() {
-    for (is_bound, is_new) in [(false, true), (true, true), (false, false)] {
+fn scale_down_deletes_a_retained_pvc_unless_it_is_of_another_history() {
+    for is_foreign in [false, true] {
         let view = standby_core::View {
             complete: [id(1), id(2)].into(),
             ..healthy_view()
@@ -62,15 +62,11 @@ fn retain_keeps_every_surplus_pvc_but_a_new_one_without_a_volume() {
         observation.cluster.retain_volumes = true;
         observation.report_of(1).peers.truncate(1);
         let node = observation.node_of(3);
-        (node.pod, node.report, node.pvc_created_for_cluster) = (None, None, is_new);
-        let pvc = observation.pvc_of(3);
-        (pvc.volume, pvc.capacity_bytes) = (is_bound.then(|| "pv-3".into()), 0);
+        (node.pod, node.report) = (None, None);
+        let other = standby_core::ClusterId("another".into());
+        observation.pvc_of(3).cluster_id = is_foreign.then_some(other);
         let plan = observation.first_plan(NOW).to_string();
-        assert_eq!(
-            plan.contains("delete PVC db-3"),
-            is_new && !is_bound,
-            "{plan}"
-        );
+        assert_eq!(plan.contains("delete PVC db-3"), !is_foreign, "{plan}");
     }
 }
 

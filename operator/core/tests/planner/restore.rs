@@ -3,7 +3,7 @@
 
 use standby_api::names;
 use standby_api::reasons::Phase;
-use standby_core::{Epoch, Index, Position, View};
+use standby_core::{ClusterId, Epoch, Index, Position, View};
 use standby_operator_core::model::{
     Action, BootstrapFacts, Container, NodeFacts, Observation, Recorded,
 };
@@ -175,7 +175,6 @@ fn cluster_without_an_archive_starts_empty_on_adopted_volumes() {
     (1..=3).for_each(|serial| observation.node_of(serial).pvc_created_for_cluster = false);
     *bootstrap(&mut observation) = BootstrapFacts {
         fallback_pvc: Some("pvc-1".into()),
-        falls_back_to_empty: true,
         ..BootstrapFacts::default()
     };
     let plan = steady_plan(&observation);
@@ -191,4 +190,46 @@ fn lifted_protection_applies_to_the_volume_that_is_being_filled() {
     assert_eq!(changes(&planned(&observation)), [""; 0]);
     observation.cluster.protected = false;
     assert_eq!(changes(&planned(&observation)), ["own PVC db-1"]);
+}
+
+#[test]
+fn pvcs_of_an_earlier_release_get_the_hash_once_the_cluster_has_started() {
+    let hash = Some("hash".to_owned());
+    let mut unstarted = restored();
+    bootstrap(&mut unstarted).hash.clone_from(&hash);
+    assert_eq!(changes(&planned(&unstarted)), [""; 0]);
+
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.bootstrap = unstarted.cluster.bootstrap;
+    observation.pvc_of(1).bootstrap = hash;
+    observation.pvc_of(2).cluster_id = Some(ClusterId("another".into()));
+    for deleting in [false, true] {
+        observation.cluster.deleting = deleting;
+        let changes = changes(&planned(&observation));
+        assert_eq!(changes, ["record the bootstrap of PVC db-3"]);
+    }
+}
+
+#[test]
+fn deletion_retains_only_volumes_that_may_hold_a_write() {
+    let cases: [(Change, bool); 5] = [
+        (|_| {}, false),
+        (|it| it.node_of(1).pvc_created_for_cluster = false, true),
+        (|it| it.cluster.had_view = true, true),
+        (|it| it.recorded = Recorded::Unknown, true),
+        (|it| it.recorded = Recorded::View(healthy_view()), true),
+    ];
+    for (change, is_retained) in cases {
+        let mut observation = restoring();
+        let cluster = &mut observation.cluster;
+        (cluster.deleting, cluster.retain_volumes, cluster.had_view) = (true, true, false);
+        observation.pvc_of(1).owned = false;
+        change(&mut observation);
+        let plan = planned(&observation);
+        let action = plan.actions[0].action.to_string();
+        assert_eq!(action == "own PVC db-1", !is_retained, "{plan}");
+        let message = &plan.events[0].message;
+        assert_eq!(message.contains("PVCs db-1"), is_retained, "{message}");
+        assert!(message.ends_with("delete pvc,secret -l standby.dev/cluster=db"));
+    }
 }

@@ -61,6 +61,22 @@ fn invalid_edit_can_turn_deletion_protection_on_but_not_off() {
 }
 
 #[test]
+fn invalid_edit_can_turn_retain_on_but_not_off() {
+    let mut driver = Driver::steady();
+    for (mut spec, policy, retains) in [
+        (valid_spec(), "Delete", false),
+        (invalid_spec(), "Retain", true),
+        (invalid_spec(), "Delete", true),
+        (valid_spec(), "Delete", false),
+    ] {
+        spec["storage"]["deletionPolicy"] = json!(policy);
+        driver.load(&resource("c0ffee", &spec), None);
+        let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
+        assert_eq!(cluster.retains(), retains, "{spec}");
+    }
+}
+
+#[test]
 fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
     for (decode_error, recreates) in [(None, true), (Some("unknown variant"), false)] {
         let mut driver = Driver::without_spec();

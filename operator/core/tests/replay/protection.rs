@@ -1,11 +1,13 @@
 //! `spec.deletionProtection`: volumes outlive the cluster, and are otherwise managed as usual.
 
 use standby_api::reasons::Phase;
+use standby_api::v1alpha1::Deletion;
 
 use crate::simulation::Sim;
 
 fn protected() -> Sim {
     let mut sim = Sim::new(3);
+    sim.edit().storage.deletion_policy = Deletion::Delete;
     sim.settle_in(Phase::Healthy);
     sim.edit().deletion_protection = true;
     sim.settle_in(Phase::Healthy);

@@ -2,7 +2,7 @@
 //! transcript means that the operator decides or explains something differently.
 
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{Deletion, Durability};
+use standby_api::v1alpha1::Durability;
 use standby_core::Position;
 use standby_operator_core::limits::POD_STUCK_MS;
 
@@ -337,10 +337,7 @@ fn interrupted_hibernation_resumes() {
 /// Deletes a cluster of three while retaining its volumes, and recreates it with `instances` nodes.
 fn adopted(instances: i32) -> Sim {
     let mut sim = Sim::new(3);
-    sim.edit().storage.deletion_policy = Deletion::Retain;
-    sim.settle();
-    sim.text.clear();
-    sim.note("the cluster is deleted with deletionPolicy: Retain");
+    sim.note("the cluster is deleted");
     sim.delete_cluster();
     sim.settle_in(Phase::Deleting);
     assert!(sim.pvcs.values().all(|pvc| !pvc.owned));
@@ -363,7 +360,7 @@ fn retained_volumes_are_adopted_by_a_new_cluster_of_the_same_name() {
 #[test]
 fn smaller_cluster_checks_every_retained_volume_before_releasing_any() {
     let sim = adopted(2);
-    assert_eq!((sim.pods.len(), sim.pvcs.len()), (2, 3));
+    assert_eq!((sim.pods.len(), sim.pvcs.len()), (2, 2));
     sim.assert_transcript("adopt_fewer_nodes");
 }
 

@@ -69,8 +69,9 @@ pub(super) fn assert_refused(more: &Value, expected: &str) {
     assert!(error.contains(expected), "{error:?} lacks {expected:?}");
 }
 
+/// Clusters from before the default resources have stored empty ones, and must keep their pods.
 fn minimal() -> ValidatedCluster {
-    valid(&json!({ "storage": { "size": "1Gi" } }))
+    valid(&json!({ "storage": { "size": "1Gi" }, "resources": {} }))
 }
 
 fn full() -> ValidatedCluster {
@@ -368,19 +369,30 @@ fn network_policy_can_be_disabled() {
 }
 
 #[test]
-fn protection_takes_the_owner_from_pvcs_and_cas_and_restarts_no_pod() {
-    let groups = json!([{"name": "eu"}]);
-    let spec =
-        json!({"storage": {"size": "1Gi"}, "deletionProtection": true, "replicaGroups": groups});
-    let cluster = validate(&resource("db", &spec), &settings(), None).expect("a valid spec");
+fn default_policy_and_protection_take_the_owner_from_pvcs_and_cas_and_restart_no_pod() {
+    let delete = json!({"size": "1Gi", "deletionPolicy": "Delete"});
     let ca = pki::Authority::new("db", "shop", jiff::Timestamp::now()).expect("a CA");
-    for metadata in [
-        pvc::volume_claim(&cluster, "db-1", 0).metadata,
-        pvc::volume_claim(&cluster, "db-eu-1", 0).metadata,
-        secret::authority(&cluster, &ca).metadata,
+    for (mut spec, is_owned) in [
+        (json!({"storage": {"size": "1Gi"}}), false),
+        (
+            json!({"storage": delete, "deletionProtection": true}),
+            false,
+        ),
+        (json!({"storage": delete}), true),
     ] {
-        assert_eq!(metadata.owner_references, None);
-        assert!(!metadata.labels.unwrap().contains_key(meta::LABEL_RELEASE));
+        spec["replicaGroups"] = json!([{"name": "eu"}]);
+        let cluster = validate(&resource("db", &spec), &settings(), None).expect("a valid spec");
+        for metadata in [
+            pvc::volume_claim(&cluster, "db-1", 0).metadata,
+            pvc::volume_claim(&cluster, "db-eu-1", 0).metadata,
+            secret::authority(&cluster, &ca).metadata,
+        ] {
+            assert_eq!(metadata.owner_references.is_some(), is_owned, "{spec}");
+            let labels = metadata.labels.unwrap();
+            assert!(is_owned || !labels.contains_key(meta::LABEL_RELEASE));
+            // The advice for removing what stays selects by this label.
+            assert_eq!(labels["standby.dev/cluster"], "db");
+        }
     }
     let protected = pod_with(&json!({"deletionProtection": true}), "db-1");
     assert_eq!(protected, pod_with(&json!({}), "db-1"));

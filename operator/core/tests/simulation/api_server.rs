@@ -6,11 +6,11 @@ use std::sync::Arc;
 use standby_api::check_change;
 use standby_api::v1alpha1::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::{Action, Event, PlannedAction, TaskPod};
+use standby_operator_core::model::{Action, Event, Exit, PlannedAction, TaskPod};
 use standby_operator_core::reconciler::background::{Batch, CachedObjects, WriteError};
 use standby_operator_core::reconciler::fleet::admit;
 use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWrite};
-use standby_operator_core::resources::backup::ANNOTATION_SUBJECT;
+use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, Task};
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -135,6 +135,9 @@ impl Sim {
 
     fn run_background(&mut self, round: &Round, actions: Vec<PlannedAction>) {
         let moment = self.operator.moment();
+        if self.backups.pods.contains_key(&Task::Restore) {
+            self.backups.stored.clone_from(&self.resource.status);
+        }
         let schedule = self.operator.reconciler.schedule_background(
             round,
             actions,
@@ -300,7 +303,7 @@ impl Sim {
         let spec = self.spec().for_node(node);
         let pvc = Pvc {
             uid: format!("pvc-{number}"),
-            owned: !spec.storage.retain && !spec.protected,
+            owned: !self.spec().retains(),
             bytes,
             class: spec.storage.storage_class_name.clone(),
             created_for: spec.uid.clone(),
@@ -391,11 +394,20 @@ impl Sim {
                 TaskAction::Create(task, objects) => {
                     let annotations = objects.pod.metadata.annotations.as_ref();
                     let subject = annotations.and_then(|all| all.get(ANNOTATION_SUBJECT));
+                    let is_used = self.volume("db-1").is_some_and(|it| it.adopted.is_some());
+                    let has_ended = *task == Task::Restore && self.finishes_restores;
+                    let exit = has_ended.then(|| Exit {
+                        succeeded: true,
+                        reason: if is_used { "Restored" } else { "NoArchive" }.to_owned(),
+                        ..Exit::default()
+                    });
                     let pod = TaskPod {
                         created_at: self.operator.moment().wall,
                         subject: subject.cloned(),
                         built_from: objects.built_from().cloned(),
-                        running: true,
+                        running: exit.is_none(),
+                        finished: exit.is_some(),
+                        exit,
                         ..TaskPod::default()
                     };
                     self.backups.pods.insert(*task, pod);
@@ -404,7 +416,7 @@ impl Sim {
                 }
                 TaskAction::Delete { task, .. } => {
                     self.backups.pods.remove(task);
-                    self.pod_deletions += 1;
+                    self.pod_deletions += u32::from(*task != Task::Restore);
                 }
             }
         }

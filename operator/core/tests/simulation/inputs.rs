@@ -97,6 +97,7 @@ impl Sim {
     /// Garbage-collects what the resource owns, and creates it again with the same spec.
     pub fn recreate_cluster(&mut self) {
         self.pods.clear();
+        self.backups.pods.clear();
         self.started.clear();
         self.pvcs.retain(|_, pvc| !pvc.owned);
         self.view = None;

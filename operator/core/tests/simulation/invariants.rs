@@ -165,11 +165,12 @@ impl Sim {
         for planned in &plan.actions {
             match &planned.action {
                 Action::DeletePvc { node, .. } => {
-                    let is_empty_member = self.volume(node).is_none()
-                        && self.pvcs.get(node).is_some_and(|pvc| pvc.never_promoted);
+                    let is_member = self.pvcs.get(node).is_some_and(|pvc| pvc.never_promoted);
+                    let is_empty =
+                        self.volume(node).is_none() && (is_member || self.acknowledged.is_empty());
                     assert!(
                         self.is_discarded(node)
-                            || is_empty_member
+                            || is_empty
                             || self.recorded().is_some_and(|view| !view.needs(node)),
                         "the PVC of {node} may hold the only copy of a write:\n{plan}\n{}",
                         self.text

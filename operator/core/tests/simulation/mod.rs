@@ -132,6 +132,8 @@ pub struct Sim {
     pub refuses_expansion: bool,
     /// Whether the primary uses up its CPU limit.
     pub is_throttled: bool,
+    /// Whether a restore ends at once: it leaves a used volume alone, and otherwise finds no archive.
+    pub finishes_restores: bool,
     /// Whether the test means to submit a spec that the operator rejects.
     pub allows_invalid_spec: bool,
 
@@ -220,6 +222,7 @@ impl Sim {
             expands_offline: false,
             refuses_expansion: false,
             is_throttled: false,
+            finishes_restores: true,
             allows_invalid_spec: false,
             acknowledged: Vec::new(),
             writes: WriteCounts::default(),

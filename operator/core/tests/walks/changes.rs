@@ -131,7 +131,7 @@ impl Change {
                 "relay": {"fallback": "Direct", "resources": {"requests": {"cpu": "250m"}}},
                 "scrub": {"enabled": false},
                 "services": {"readOnlyFromSynchronous": true},
-                "storage": {"deletionPolicy": "Retain"},
+                "storage": {"deletionPolicy": "Delete"},
                 "tls": {"extraNames": ["db.example.org"]},
             }),
             Invalid => json!({"podTemplate": {"spec": {"unknownField": true}}}),

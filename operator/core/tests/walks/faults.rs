@@ -71,7 +71,7 @@ pub enum Fault {
     OperatorRestart,
     /// An operator with a new node image takes over from a release that recorded no pod spec.
     OperatorUpgrade,
-    /// The resource is deleted and created again, over retained volumes.
+    /// The resource is deleted and created again. No acknowledged write may be lost.
     Recreation,
 
     /// A `ResourceQuota` has room for one larger pod, and for no further one.
@@ -152,8 +152,12 @@ impl Fault {
             Recreation if sim.acknowledged.is_empty() => {}
             Recreation => {
                 // A resource that is created with `replicaOf` is meant to take no writes.
-                sim.patch(&json!({"storage": {"deletionPolicy": "Retain"}, "replicaOf": null}));
-                sim.pvcs.values_mut().for_each(|pvc| pvc.owned = false);
+                sim.patch(&json!({"replicaOf": null}));
+                // A foreground deletion collects what the cluster owns before the operator can act.
+                sim.pvcs.retain(|_, pvc| !pvc.owned);
+                sim.delete_cluster();
+                sim.finish_pass();
+                sim.reconcile();
                 sim.recreate_cluster();
             }
             TightMemoryQuota => sim.quotas.push(ResourceQuota::Memory(used_mib + 300)),

@@ -115,7 +115,7 @@ pub(super) fn cluster(
     let mark = json!({"name": SCRATCH_VARIABLE, "value": "/var/lib/standby"});
     let mut spec = json!({
         "instances": 3,
-        "storage": {"size": args.storage_size.quantity},
+        "storage": {"size": args.storage_size.quantity, "deletionPolicy": "Delete"},
         // Only the injected faults should move the primary.
         "failover": {"replaceSlowNodes": false},
         "podTemplate": {"spec": {"shareProcessNamespace": true, "containers": [{"name": "node", "env": [mark]}]}},

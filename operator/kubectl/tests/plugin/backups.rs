@@ -123,11 +123,6 @@ async fn restore_needs_only_the_manifest_of_a_lost_cluster() {
     let server = Server::with(&[]);
     let line = format!("restore db --from-file {SAMPLE} --from gone/orders --revision 7");
     let spec = &manifest(&server, &line).await["spec"];
-    assert_eq!(
-        spec["backup"].get("onCreate"),
-        None,
-        "it would ignore the target"
-    );
     let restore = &spec["bootstrap"]["restore"];
     assert_eq!(restore["namespace"], "gone");
     assert_eq!(restore["name"], "orders");
@@ -175,6 +170,33 @@ async fn restore_never_changes_an_existing_cluster() {
     let error = error(&server, "restore db --from db --apply").await;
     assert_eq!(error.to_string(), "refused: shop/db exists already");
     assert!(server.patches().is_empty());
+}
+
+#[tokio::test]
+async fn only_a_successor_keeps_retention_and_protection() {
+    let mut cluster = backed_up();
+    let spec = json!({"deletionProtection": true, "backup": {"onCreate": "RestoreIfPresent"}});
+    merge(&mut cluster, &json!({"spec": spec}));
+    let server = Server::with(&[cluster]);
+    for (name, policy, protection) in [("new", "Delete", None), ("db", "Retain", Some(true))] {
+        let spec = &manifest(&server, &format!("restore {name} --from db")).await["spec"];
+        assert_eq!(spec["storage"]["deletionPolicy"], policy);
+        assert_eq!(spec["deletionProtection"].as_bool(), protection);
+        assert_eq!(spec["backup"]["onCreate"], "RestoreIfPresent");
+    }
+}
+
+#[tokio::test]
+async fn restore_refuses_the_name_of_retained_pvcs() {
+    let server = Server::with(&[backed_up()]);
+    let labels = json!({"standby.dev/cluster": "new"});
+    let pvc = json!({"metadata": {"name": "new-1", "namespace": "shop", "labels": labels}});
+    let path = "/api/v1/namespaces/shop/persistentvolumeclaims/new-1";
+    server.with_state(|state| state.objects.insert(path.into(), pvc));
+    let error = error(&server, "restore new --from db --apply").await;
+    assert!(error.to_string().contains("PVC shop/new-1"), "{error}");
+    assert_eq!(error.exit_code(), 4);
+    assert!(!server.with_state(|state| state.objects.contains_key(&format!("{CLUSTERS}/new"))));
 }
 
 /// A cluster with everything that only one cluster can have.

@@ -55,6 +55,7 @@ async fn like_copies_nothing_that_leads_to_the_originals_data_or_clients() {
         assert_eq!(copy.pointer(field), spec.pointer(field));
     }
     assert_eq!(copy["storage"]["size"], "20Gi");
+    assert_eq!(copy["storage"]["deletionPolicy"], "Delete");
     assert!(
         printed.contains("not copied: podMetadata.labels, podTemplate.spec.volumes"),
         "{printed}"

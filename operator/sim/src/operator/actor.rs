@@ -138,6 +138,7 @@ impl Actor {
                 ..Settings::default()
             },
             adopted_id: &|| None,
+            retained_pvcs: &std::collections::BTreeMap::new,
             highest_serial: &|| 0,
             name_conflict: &|_| None,
         };

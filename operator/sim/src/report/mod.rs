@@ -309,6 +309,7 @@ fn action_name(action: &Action) -> &'static str {
         Action::DeletePvc { .. } => "DeleteClaim",
         Action::ExpandPvc { .. } => "GrowClaim",
         Action::OwnPvc { .. } => "OwnClaim",
+        Action::RecordPvcBootstrap { .. } => "RecordPvcBootstrap",
         Action::RecordPvcClass { .. } => "RecordPvcClass",
         Action::LabelPod { .. } => "LabelPod",
         Action::RetainPvcs { .. } => "RetainClaims",

@@ -12,7 +12,12 @@ use standby_operator_core::resources::pki::Authority;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::test_support::{Server, context, failure, key, labeled, serve, storing_context};
+use crate::http::Readiness;
+use crate::k8s::cache::Caches;
+use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::test_support::{
+    Server, context, context_with, failure, key, labeled, mock_client, serve, storing_context,
+};
 
 fn resource() -> StandbyCluster {
     serde_json::from_value(json!({
@@ -117,6 +122,35 @@ async fn expired_certificate_of_the_user_reaches_the_status_and_the_metrics_even
         let series = text.matches(&format!("secret=\"{name}\"")).count();
         assert_eq!(series, if is_own { 0 } else { 2 }, "{text}");
     }
+}
+
+#[tokio::test]
+async fn restore_over_retained_pvcs_only_writes_its_refusal() {
+    let watches = mock_client(|_, uri, _| {
+        let mut pvc = labeled("db");
+        pvc["metadata"]["name"] = json!("db-3");
+        pvc["metadata"]["namespace"] = json!("shop");
+        let items = Vec::from_iter(uri.contains("/persistentvolumeclaims").then_some(pvc));
+        let list = json!({"metadata": {"resourceVersion": "1"}, "items": items});
+        (!uri.contains("watch=")).then_some((200, list))
+    });
+    let stop = CancellationToken::new();
+    let caches = Caches::start(&watches, &[], ViewWatermarks::default(), &stop);
+    caches.ready(&Readiness::default()).await;
+    let (context, mut server) = context_with(caches);
+    let mut resource = resource();
+    let bootstrap = json!({"etcd": {"endpoints": ["https://a:2379"]}});
+    resource.spec.bootstrap = serde_json::from_value(bootstrap).expect("a bootstrap");
+    let mut actor = Actor::new(context.into(), key());
+    let pass = tokio::spawn(async move {
+        actor.run_pass(Ok(resource)).await;
+        actor
+    });
+    let (_, written) = serve(&mut server, 404, failure(404, "NotFound")).await;
+    let why = written["status"]["why"].as_str().expect("a status");
+    assert!(why.starts_with("PVC db-3 holds the data"), "{why}");
+    let actor = pass.await.expect("task finishes");
+    assert_eq!(actor.reconciler.spec().cluster(), None);
 }
 
 /// The future lives as long as its cluster, so its size is paid for every cluster.

@@ -138,6 +138,7 @@ pub async fn actions(
 ) -> Result<(), StepError> {
     let mut first = None;
     let mut without_pvc = BTreeSet::new();
+    let mut are_retained = true;
     for PlannedAction { action, why } in planned
         .iter()
         .filter(|planned| !planned.action.is_on_failover_path())
@@ -148,7 +149,7 @@ pub async fn actions(
             _ => info!(%action, %why, "acting"),
         }
         // PVCs that could not be retained would be garbage-collected with the cluster.
-        if *action == Action::Release && first.is_some() {
+        if *action == Action::Release && !are_retained {
             break;
         }
         // The pod would mount and write to a foreign PVC with the same name.
@@ -159,6 +160,7 @@ pub async fn actions(
         if let (Action::CreatePvc { node, .. }, Some(_)) = (action, &failed) {
             without_pvc.insert(node);
         }
+        are_retained &= failed.is_none() || !matches!(action, Action::RetainPvcs { .. });
         if first.is_none() {
             first = failed;
         }
@@ -182,6 +184,10 @@ async fn execute(
             .await?;
         }
         Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
+        Action::RecordPvcBootstrap { node } => {
+            let metadata = json!({"annotations": pvc::bootstrap_annotation(cluster)});
+            patch_pvc_metadata(context, cluster, node, "annotate", metadata).await?;
+        }
         Action::RecordPvcClass { node } => {
             let metadata = json!({"annotations": pvc::class_annotation(cluster.for_node(node))});
             patch_pvc_metadata(context, cluster, node, "annotate", metadata).await?;

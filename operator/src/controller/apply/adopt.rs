@@ -1,6 +1,6 @@
 //! Makes the cluster the owner of objects that have none, so that they are deleted with it. Nothing
-//! else depends on this, because an API server may refuse a change of owner. The CAs of a
-//! protected cluster are the exception: they lose their owner.
+//! else depends on this, because an API server may refuse a change of owner. Retained CAs are
+//! the exception: they lose their owner.
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
@@ -37,17 +37,17 @@ pub async fn orphan(
 
 /// Makes the cluster the owner of its Secrets. Secrets are not cached, so only the one that is adopted
 /// last is checked: if it has an owner, all have. That is the CA's Secret, `authority`, or the
-/// operator's Secret if the CA is protected or foreign and so gets no owner.
+/// operator's Secret if the CA is retained or foreign and so gets no owner.
 pub(super) async fn secrets(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Secret,
     pods: &[String],
 ) -> Result<(), ApiError> {
-    if cluster.protected {
+    if cluster.retains() {
         retain_authorities(context, cluster).await?;
     }
-    let are_orphans = if cluster.protected || !meta::is_own(cluster, &authority.metadata) {
+    let are_orphans = if cluster.retains() || !meta::is_own(cluster, &authority.metadata) {
         let found = read(context, cluster, &secret::operator_name(&cluster.name)).await?;
         found.is_some_and(|found| is_orphan(cluster, &found))
     } else {
@@ -74,7 +74,7 @@ pub(super) async fn secrets(
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),
     ]);
-    if !cluster.protected {
+    if !cluster.retains() {
         all.extend(authority_names(cluster));
     }
     for name in all {

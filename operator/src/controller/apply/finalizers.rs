@@ -35,8 +35,8 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     if found.metadata.deletion_timestamp.is_none() || found.uid().as_deref() != Some(&cluster.uid) {
         return Ok(());
     }
-    // The CAs may still have an owner, if the cluster has been paused since it became protected.
-    if cluster.protected {
+    // The CAs may still have an owner, if the cluster has been paused since its spec changed.
+    if cluster.retains() {
         let kept = adopt::retain_authorities(context, cluster).await;
         // Deleting the namespace removes the operator's role, and deletes the Secrets in any case.
         if let Err(error) = kept

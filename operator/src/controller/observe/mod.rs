@@ -128,6 +128,27 @@ fn identity(
     }
 }
 
+/// The PVCs that an earlier cluster with this name has left, each with its annotation
+/// `standby.dev/bootstrap`. There are none if its view is left too, as after a restore by a backup
+/// tool: that cluster goes on.
+#[must_use]
+pub fn retained_pvcs(context: &Context, key: &Key, uid: &str) -> BTreeMap<String, Option<String>> {
+    let view = context.caches.view(key);
+    if view.is_some_and(|view| owner(&*view).is_none_or(|owner| owner == uid)) {
+        return BTreeMap::new();
+    }
+    let pvcs = context.caches.pvcs(key);
+    pvcs.iter()
+        .filter(|pvc| is_node_name(&key.name, &pvc.name_any()))
+        .filter(|pvc| owner(&***pvc).is_none() && pvc.metadata.deletion_timestamp.is_none())
+        .map(|pvc| (pvc.name_any(), annotation(pvc, names::ANNOTATION_BOOTSTRAP)))
+        .collect()
+}
+
+fn annotation(pvc: &PersistentVolumeClaim, key: &str) -> Option<String> {
+    pvc.annotations().get(key).cloned()
+}
+
 /// Whether `name` is that of a node of `cluster` or of one of its groups.
 fn is_node_name(cluster: &str, name: &str) -> bool {
     meta::serial_of(cluster, name).is_some() || member_of(cluster, name).is_some()
@@ -268,6 +289,8 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         deleting: pvc.metadata.deletion_timestamp.is_some()
             || owner.is_some_and(|owner| owner != uid),
         owned: owner == Some(uid),
+        cluster_id: annotation(pvc, names::ANNOTATION_CLUSTER_ID).map(ClusterId),
+        bootstrap: annotation(pvc, names::ANNOTATION_BOOTSTRAP),
         volume: volume.cloned(),
         topology_known: volume.is_none_or(|volume| volumes.is_known(volume)),
         bound_to_host: volumes.only_host(volume, selected),

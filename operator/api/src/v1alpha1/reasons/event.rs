@@ -141,6 +141,8 @@ string_enum! {
         HashMismatch = "HashMismatch",
         /// The volumes cannot move to the storage class in the spec.
         VolumeReplacementBlocked = "VolumeReplacementBlocked",
+        /// The cluster is being deleted, and its PVCs or CAs stay.
+        Retained = "Retained",
         /// `spec.resources` gives the nodes no CPU request.
         NoCpuRequest = "NoCpuRequest",
         /// A certificate that the user supplies expires soon.
@@ -177,6 +179,7 @@ impl EventReason {
             | Self::BackupCompleted
             | Self::BackupVerified
             | Self::Restored
+            | Self::Retained
             | Self::SourceThawed
             | Self::Hibernating => &[Normal],
             Self::Failover

@@ -10,6 +10,7 @@ use crate::model::{
     Action, GroupName, HostFacts, NodeFacts, NodeRole, Observation, PodFacts, PvcFacts,
 };
 use crate::plan::planner::Planner;
+use crate::plan::pods::removable_pvc;
 use crate::rules::groups::is_diverged;
 
 impl Planner<'_> {
@@ -32,8 +33,7 @@ impl Planner<'_> {
         for name in &observation.cluster.wanted {
             let facts = observation.node(name).unwrap_or(&missing);
             if whole.node(name).is_some() {
-                let why = "a node that may take over has that name; wait until it is removed, and \
-                     delete a retained PVC once the cluster is healthy";
+                let why = "a node that may take over has that name; wait until it is removed";
                 self.plan.defer(format!("create {name}"), why.to_owned());
             } else if let Some(why) = blocker.filter(|_| facts.pvc.is_none()) {
                 self.plan.defer(format!("create {name}"), why.to_owned());
@@ -218,9 +218,8 @@ impl Planner<'_> {
             "it is not in spec.replicaGroups"
         };
         self.stop_member(name, facts, why);
-        let may_delete = !whole.cluster.retain_volumes && !whole.wanted(name);
-        let pvc = facts.pvc.as_ref().filter(|pvc| !pvc.deleting);
-        let Some(pvc) = pvc.filter(|_| may_delete && facts.pod.is_none()) else {
+        let pvc = removable_pvc(whole, facts);
+        let Some(pvc) = pvc.filter(|_| !whole.wanted(name) && facts.pod.is_none()) else {
             return;
         };
         if let Some(keep) = &self.situation.keep_all_volumes {
@@ -229,7 +228,6 @@ impl Planner<'_> {
         } else if let Some(why) = self.situation.reason_to_keep_spare(facts) {
             self.plan.defer(format!("delete PVC {name}"), why);
         } else {
-            let why = format!("{why}, and storage.deletionPolicy is Delete");
             self.plan.act(Action::delete_pvc(name, pvc), why);
         }
     }

@@ -162,13 +162,14 @@ fn diverged_member_keeps_its_volume_until_its_pvc_is_deleted() {
 }
 
 #[test]
-fn retained_volumes_of_a_group_outlive_it_and_the_cluster() {
+fn volumes_of_a_removed_group_stay_if_they_are_of_another_history() {
     let mut observation = observed_with_group();
     observation.cluster.retain_volumes = true;
     observation.cluster.groups.clear();
     observation.nodes.clear();
     for facts in observation.replicas.values_mut() {
         (facts.pod, facts.report) = (None, None);
+        facts.pvc.as_mut().expect("a PVC").cluster_id = Some(standby_core::ClusterId("old".into()));
     }
     assert_eq!(steady_plan(&observation).groups, []);
     observation.cluster.deleting = true;

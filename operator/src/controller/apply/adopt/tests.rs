@@ -29,7 +29,9 @@ async fn restored_secrets_are_adopted_with_the_ca_last_and_foreign_ones_are_not(
     let (context, mut server) = context();
     let ours = labeled("db")["metadata"]["labels"].take();
     let authority = serde_json::from_value(secret_named("db-ca", &ours)).expect("a Secret");
-    let run = tokio::spawn(async move { secrets(&context, &cluster(), &authority, &[]).await });
+    let mut cluster = cluster();
+    cluster.storage.retain = false;
+    let run = tokio::spawn(async move { secrets(&context, &cluster, &authority, &[]).await });
     serve(&mut server, 200, secret_named("db-client-tls", &ours)).await;
     let (_, first) = serve(&mut server, 200, json!({"metadata": {}})).await;
     serve(
@@ -47,9 +49,8 @@ async fn restored_secrets_are_adopted_with_the_ca_last_and_foreign_ones_are_not(
 }
 
 #[tokio::test]
-async fn cas_of_a_protected_cluster_lose_their_owner_and_are_not_adopted() {
-    let mut cluster = cluster();
-    cluster.protected = true;
+async fn retained_cas_lose_their_owner_and_are_not_adopted() {
+    let cluster = cluster();
     let orphan = |name| secret_named(name, &labeled("db")["metadata"]["labels"]);
     let other = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": "other"});
     let mut feed = orphan("db-feed-ca");
@@ -69,9 +70,8 @@ async fn cas_of_a_protected_cluster_lose_their_owner_and_are_not_adopted() {
 }
 
 #[tokio::test]
-async fn protected_cluster_is_released_only_after_its_ca() {
-    let mut cluster = cluster();
-    cluster.protected = true;
+async fn cluster_is_released_only_after_its_retained_ca() {
+    let cluster = cluster();
     let mut ca = secret_named("db-ca", &json!({}));
     ca["metadata"]["ownerReferences"] = json!([meta::owner(&cluster)]);
     let deleted = json!({

@@ -6,10 +6,11 @@ use serde_json::json;
 use super::*;
 use crate::test_support::{cluster, context, failure, key, serve, serve_echo};
 
-/// A recently deleted cluster with the same name.
+/// A recently deleted cluster with the same name, and `deletionPolicy: Delete`.
 fn earlier() -> ValidatedCluster {
     let mut earlier = cluster();
     earlier.uid = "earlier".into();
+    earlier.storage.retain = false;
     earlier
 }
 
@@ -123,6 +124,7 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     let (context, mut server) = context();
     let now = Timestamp::now();
     let mut home = cluster();
+    home.storage.retain = false;
     home.sites.feed = serde_json::from_value(json!({"sites": [{"name": "b"}]})).expect("a feed");
     let [ca, feed] =
         ["db", "feed.db"].map(|holder| Authority::new(holder, "shop", now).expect("a CA"));
