@@ -169,10 +169,11 @@ pub struct Store {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "crate::backup::secret_reference")]
     pub encryption_secret: Option<LocalObjectReference>,
-    /// Makes restores and verifications refuse objects that are not encrypted, instead of warning.
-    /// Needs encryptionSecret.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub require_encryption: bool,
+    /// Whether restores and verifications refuse objects that are not encrypted, which can be forged
+    /// without a key. Set it to false to restore a time from before the key. Defaults to true with
+    /// encryptionSecret, which it needs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_encryption: Option<bool>,
 }
 
 /// A PVC that holds backups.
@@ -318,7 +319,7 @@ impl Store {
             workload_identity: None,
             ca_secret: None,
             encryption_secret: None,
-            require_encryption: false,
+            require_encryption: None,
         }
     }
 }

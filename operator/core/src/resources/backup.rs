@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EnvVar, EphemeralVolumeSource, ExecAction,
+    Affinity, Container, ContainerPort, EphemeralVolumeSource, ExecAction,
     PersistentVolumeClaimTemplate, Pod, PodSpec, Probe, ResourceRequirements, ServiceAccount,
     Volume,
 };
@@ -181,7 +181,7 @@ pub fn verification(
 ) -> TaskObjects {
     let mut command = Command::new("verify", cluster, &archive.store, &directory(cluster));
     command.flag("source-cluster-id", &cluster.id);
-    command.switch("require-encryption", archive.store.require_encryption);
+    command.require_encryption(&archive.store);
     let claim = pvc::volume_claim(cluster, &first_node(cluster), volume_bytes);
     let mut claim = claim.spec.unwrap_or_default();
     claim.storage_class_name = archive.verify_class.clone().or(claim.storage_class_name);
@@ -228,6 +228,7 @@ pub fn restore(
         let mut command = Command::new("restore", cluster, &snapshot.store, "");
         command.flag("etcd-snapshot", &snapshot.path);
         command.switch("skip-hash-check", snapshot.skip_hash_check);
+        command.require_encryption(&snapshot.store);
         command.optional("quota-backend-bytes", quota(cluster));
         (Some(&snapshot.store), snapshot.revisions, command)
     };
@@ -282,15 +283,11 @@ fn fill_first_node(
     // The pod may run again, and must then leave the data alone.
     command.switch("if-empty", true);
     command.data(command::claim(first_node(cluster)));
-    let mut spec = pod_spec(cluster, command, "OnFailure");
     if cluster.format_level > 0 {
-        // An older image would refuse an unknown flag, but it ignores a variable.
-        spec.containers[0].env.get_or_insert_default().push(EnvVar {
-            name: "STANDBY_FORMAT_LEVEL".to_owned(),
-            value: Some(cluster.format_level.max(LEVEL_BACKUPS).to_string()),
-            value_from: None,
-        });
+        let level = cluster.format_level.max(LEVEL_BACKUPS);
+        command.variable("STANDBY_FORMAT_LEVEL", level);
     }
+    let spec = pod_spec(cluster, command, "OnFailure");
     objects(cluster, Task::Restore, store, spec, Some(pvc_uid))
 }
 
@@ -306,7 +303,7 @@ fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
     let directory = format!("/{namespace}/{name}");
     let mut command = Command::new("restore", cluster, &restore.store, &directory);
     command.optional("source-cluster-id", restore.cluster_id.as_ref());
-    command.switch("require-encryption", restore.store.require_encryption);
+    command.require_encryption(&restore.store);
     command.optional("history", restore.history);
     let target = restore.target.clone().unwrap_or_default();
     command.optional("time", target.time);
@@ -369,7 +366,10 @@ fn pod_spec(cluster: &ValidatedCluster, command: Command, restart_policy: &str) 
     let node = node.spec.unwrap_or_default();
     let mut containers = node.containers.into_iter();
     let container = containers.find(|container| container.name == pod::CONTAINER);
-    let container = container.unwrap_or_default();
+    let mut container = container.unwrap_or_default();
+    for variable in command.variables {
+        container.env.get_or_insert_default().push(variable);
+    }
     let node_affinity = node.affinity.and_then(|affinity| affinity.node_affinity);
     PodSpec {
         containers: vec![Container {

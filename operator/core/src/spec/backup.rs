@@ -208,7 +208,7 @@ impl Checker<'_> {
             Some(volume) => self.volume(field, store, &volume.claim_name),
             None => self.bucket(field, store),
         }
-        if store.require_encryption && store.encryption_secret.is_none() {
+        if store.require_encryption == Some(true) && store.encryption_secret.is_none() {
             self.reject(
                 &format!("{field}.requireEncryption"),
                 "needs encryptionSecret",
@@ -324,7 +324,7 @@ impl Checker<'_> {
             (None, Some(snapshot), None) => {
                 self.needs("spec.bootstrap.etcdSnapshot", Interface::Etcd, interface);
                 self.store("spec.bootstrap.etcdSnapshot.store", &snapshot.store);
-                if snapshot.store.require_encryption {
+                if snapshot.store.require_encryption == Some(true) {
                     let field = "spec.bootstrap.etcdSnapshot.store.requireEncryption";
                     self.reject(field, "cannot be met: snapshots of etcd are not encrypted");
                 }

@@ -237,6 +237,29 @@ fn store_options_and_the_verification_class_reach_their_pods() {
     }
 }
 
+/// An image of 0.9.0 has only the switch, and must run all of these pods.
+#[test]
+fn only_an_explicit_false_lets_a_restore_read_unencrypted_objects() {
+    for required in [Value::Null, json!(false)] {
+        let mut store = store();
+        store["encryptionSecret"] = json!({"name": "keys"});
+        store["requireEncryption"] = required.clone();
+        let cluster = validated(json!({"backup": {"store": store}}));
+        let archive = cluster.backups.archive.as_ref().unwrap();
+        for objects in [
+            backup::verification(&cluster, archive, time(START), 1 << 30),
+            backup::restore_if_present(&cluster, archive, "pvc-1"),
+            restore(&json!({"restore": {"store": store}})),
+            restore(&json!({"etcdSnapshot": {"store": store, "path": "etcd.db"}})),
+        ] {
+            let pod = json!(objects.pod).to_string();
+            let off = r#"{"name":"STANDBY_REQUIRE_ENCRYPTION","value":"false"}"#;
+            assert_eq!(pod.contains(off), required == false, "{pod}");
+            assert!(!pod.contains("--require-encryption"), "{pod}");
+        }
+    }
+}
+
 #[test]
 fn volume_is_mounted_in_every_pod_that_uses_the_store() {
     for (url, expected) in [

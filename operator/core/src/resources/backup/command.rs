@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use k8s_openapi::api::core::v1::{
-    PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
+    EnvVar, PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
 };
 use standby_api::backup::{Addressing, Checksum, Store};
 use standby_api::migration::EtcdSource;
@@ -35,6 +35,7 @@ pub(super) fn claim(name: String) -> Volume {
 
 pub(super) struct Command {
     pub arguments: Vec<String>,
+    pub variables: Vec<EnvVar>,
     pub mounts: Vec<VolumeMount>,
     pub volumes: Vec<Volume>,
 }
@@ -43,6 +44,7 @@ impl Command {
     fn bare(verb: &str) -> Self {
         Self {
             arguments: vec![verb.to_owned()],
+            variables: Vec::new(),
             mounts: Vec::new(),
             volumes: Vec::new(),
         }
@@ -118,6 +120,24 @@ impl Command {
 
     pub(super) fn switch(&mut self, name: &str, is_on: bool) {
         self.arguments.extend(is_on.then(|| format!("--{name}")));
+    }
+
+    /// Passes a setting as a variable, which an older image ignores. It would refuse an unknown flag.
+    pub(super) fn variable(&mut self, name: &str, value: impl Display) {
+        self.variables.push(EnvVar {
+            name: name.to_owned(),
+            value: Some(value.to_string()),
+            value_from: None,
+        });
+    }
+
+    /// Passes `requireEncryption` if it is set. The node derives its default from the keys.
+    pub(super) fn require_encryption(&mut self, store: &Store) {
+        match store.require_encryption {
+            Some(true) => self.switch("require-encryption", true),
+            Some(false) => self.variable("STANDBY_REQUIRE_ENCRYPTION", false),
+            None => {}
+        }
     }
 
     /// Mounts a whole Secret, so that its updates arrive, and passes it as `--NAME-dir`.
