@@ -2,8 +2,8 @@ apiVersion: v2
 name: standby
 description: An operator for etcd v3 and ZEO storage with a primary, a synchronous standby and read replicas.
 type: application
-version: 0.9.0
-appVersion: 0.9.0
+version: 0.10.0
+appVersion: 0.10.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
 # `cargo xtask dist` adds the images and the links, which depend on where a release is published.
@@ -13,8 +13,8 @@ annotations:
   artifacthub.io/operator: "true"
   artifacthub.io/operatorCapabilities: Deep Insights
   artifacthub.io/changes: |
-    - kind: added
-      description: Both charts are published to an OCI registry
+    - kind: changed
+      description: The defaults keep volumes, restore backups and restrict clients without credentials
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1
@@ -32,7 +32,6 @@ annotations:
       metadata:
         name: db
       spec:
-        interface: Etcd
-        instances: 3
         storage:
-          size: 1Gi
+          size: 20Gi
+        relay: {}

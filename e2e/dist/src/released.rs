@@ -1,4 +1,4 @@
-//! Builds the chart and images of a release from git history, for the upgrade tests.
+//! Builds the chart and images of the last release from git history, for the upgrade tests.
 
 use std::path::{Path, PathBuf};
 
@@ -9,14 +9,8 @@ use standby_e2e_base::error::{Error, Result};
 use standby_e2e_base::paths::{cache_directory, repository};
 use standby_e2e_base::progress::Progress;
 
-/// The commit of the first release, which serves only etcd. A commit is also its images' tag.
-pub const FIRST: &str = "14e06c0";
-/// The commit of the second release, the first with ZEO, replica groups and backups.
-pub const SECOND: &str = "8fe2bd9";
-/// The commit of the third release, the last that stores etcd's data in tables.
-pub const THIRD: &str = "a22bd781";
-/// The commit of the latest release.
-pub const LATEST: &str = "93012826";
+/// The commit of the last release, which is also the tag of its images.
+pub const COMMIT: &str = "322b914f";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 
@@ -29,8 +23,8 @@ pub struct Release {
 }
 
 /// Returns the release from the cache, building it first if necessary.
-pub async fn build(commit: &str, progress: &Progress) -> Result<Release> {
-    let directory = cache_directory().join("released").join(commit);
+pub async fn build(progress: &Progress) -> Result<Release> {
+    let directory = cache_directory().join("released").join(COMMIT);
     let workspace = Workspace {
         source: directory.join("source"),
         // Not this clone's directory, whose binaries later tests still use.
@@ -39,11 +33,11 @@ pub async fn build(commit: &str, progress: &Progress) -> Result<Release> {
     let archives = BINARIES.map(|name| directory.join(format!("{name}.tar")));
     // The archives are written last and atomically, so they mark a complete build.
     if !archives.iter().all(|archive| archive.exists()) {
-        check_out(commit, &workspace.source).await?;
+        check_out(&workspace.source).await?;
         cargo::compile_workspace(&workspace, Profile::Fast, &BINARIES, &BINARIES, progress).await?;
         for (name, archive) in BINARIES.iter().zip(&archives) {
             let binary = workspace.binary(Profile::Fast, name);
-            images::pack(&binary, name, commit, archive)?;
+            images::pack(&binary, name, COMMIT, archive)?;
         }
         let target = &workspace.target;
         std::fs::remove_dir_all(target).map_err(Error::file("remove", target))?;
@@ -54,7 +48,7 @@ pub async fn build(commit: &str, progress: &Progress) -> Result<Release> {
     })
 }
 
-async fn check_out(commit: &str, destination: &Path) -> Result<()> {
+async fn check_out(destination: &Path) -> Result<()> {
     std::fs::create_dir_all(destination).map_err(Error::file("create", destination))?;
     let archive = destination.with_extension("tar");
     let repository = repository();
@@ -65,11 +59,11 @@ async fn check_out(commit: &str, destination: &Path) -> Result<()> {
         "archive",
         "-o",
         &output,
-        commit,
+        COMMIT,
     ];
     run("git", &arguments).await.map_err(|error| {
         Error::Unexpected(format!(
-            "cannot read the released commit {commit} (in a shallow clone, run `git fetch \
+            "cannot read the released commit {COMMIT} (in a shallow clone, run `git fetch \
              --unshallow`): {error}"
         ))
     })?;

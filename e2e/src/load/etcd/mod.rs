@@ -61,12 +61,7 @@ impl CheckedLoad {
             tls: db.target().await?.tls,
             ..db.target_of("ha").await?
         };
-        Self::start_with(db, Some(forwarding)).await
-    }
-
-    /// Like [`CheckedLoad::start`], for the last release, which has no `-ha`.
-    pub async fn start_without_forwarding(db: &Database<'_>) -> Result<Self> {
-        Self::start_with(db, None).await
+        Self::start_with(db, forwarding).await
     }
 
     /// Replaces the clients with one that uses `-rw` and does not pause. The watches go on.
@@ -87,7 +82,7 @@ impl CheckedLoad {
         ));
     }
 
-    async fn start_with(db: &Database<'_>, forwarding: Option<Target>) -> Result<Self> {
+    async fn start_with(db: &Database<'_>, forwarding: Target) -> Result<Self> {
         let (publisher, nodes) = signal::channel(db.targets_of_pods().await?);
         let own = db.node_lookup();
         let mut lookup = JoinSet::new();
@@ -101,7 +96,7 @@ impl CheckedLoad {
                 }
             }
         });
-        Self::start_at(db.target().await?, forwarding, nodes, lookup).await
+        Self::start_at(db.target().await?, Some(forwarding), nodes, lookup).await
     }
 
     /// Starts load on servers with fixed addresses, for testing the checker itself.

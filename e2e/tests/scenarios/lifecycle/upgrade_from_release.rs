@@ -1,5 +1,6 @@
-//! Upgrades from the first release to this build under load, kills the primary in the middle of the
-//! rollout, and rolls back. No acknowledged write is lost.
+//! Upgrades from the last release to this build under load, kills the primary in the middle of the
+//! rollout, and rolls back. No acknowledged write is lost, and a cluster that names its image keeps
+//! its pods.
 
 use std::time::Duration;
 
@@ -7,11 +8,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use standby_api::reasons::Fault;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{Database, NODE_CONTAINER};
+use standby_e2e::database::{Database, NODE_CONTAINER, RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::fixture::Fixture;
-use standby_e2e::load::checked::CheckedWorkload;
-use standby_e2e::load::etcd::CheckedLoad;
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
 use standby_e2e::progress::Progress;
 use standby_e2e::{faults, images, paths, released};
@@ -23,35 +22,49 @@ pub const TIMEOUT: Duration = Duration::from_mins(40);
 const ROLLOUT_TIMEOUT: Duration = Duration::from_mins(5);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    install(env, released::FIRST).await?;
-    let db = env.database("db").await?;
-    let load: Box<dyn CheckedWorkload> =
-        Box::new(CheckedLoad::start_without_forwarding(&db).await?);
-    let mut fixture = Fixture::with_load(db, load).await?;
-    upgrade(&mut fixture, released::FIRST).await?;
-    roll_back(&fixture, released::FIRST).await?;
+    install(env).await?;
+    let image = format!("  image: standby-node:{}\n", released::COMMIT);
+    let pinned = env
+        .database_with(&(manifest("pinned") + RELAY + &image))
+        .await?;
+    pinned.wait_for_relays().await?;
+    let list = "kubectl get pods -l app.kubernetes.io/instance=pinned \
+                -o 'jsonpath={.items[*].metadata.uid}'";
+    let pinned_pods = async || env.cluster.api.shell(&env.namespace, list).await;
+    let before = pinned_pods().await?;
+    ensure(before.split_whitespace().count() == 6, || {
+        format!("expected three nodes and three relays: {before}")
+    })?;
+
+    let mut fixture = env.fixture().await?;
+    upgrade(&mut fixture).await?;
+    roll_back(&fixture).await?;
     fixture.finish().await?;
+    let after = pinned_pods().await?;
+    ensure(after == before, || {
+        format!("the pods {before} became {after}")
+    })?;
     operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await
 }
 
-/// Replaces the operator with that of a release.
-pub async fn install(env: &TestEnv, commit: &str) -> Result<()> {
-    let release = released::build(commit, &Progress::new()).await?;
+/// Replaces the operator with that of the last release.
+pub async fn install(env: &TestEnv) -> Result<()> {
+    let release = released::build(&Progress::new()).await?;
     env.cluster.load(&release.images).await?;
-    operator::deploy(&env.cluster, &release.chart, commit, OPERATORS).await
+    operator::deploy(&env.cluster, &release.chart, released::COMMIT, OPERATORS).await
 }
 
 /// Upgrades to this build, with a failover in the middle.
-pub async fn upgrade(fixture: &mut Fixture<'_>, from: &str) -> Result<()> {
-    wait_until_all_run(&fixture.db, from).await?;
+pub async fn upgrade(fixture: &mut Fixture<'_>) -> Result<()> {
+    wait_until_all_run(&fixture.db, released::COMMIT).await?;
     operator::deploy(fixture.db.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
-    kill_old_primary_once_standby_is_new(fixture, from).await?;
+    kill_old_primary_once_standby_is_new(fixture).await?;
     wait_until_all_run(&fixture.db, images::TAG).await?;
     fixture.reset_baseline().await
 }
 
 /// Reverses [`upgrade`].
-pub async fn roll_back(fixture: &Fixture<'_>, to: &str) -> Result<()> {
+pub async fn roll_back(fixture: &Fixture<'_>) -> Result<()> {
     let rollback = [
         "rollback",
         RELEASE,
@@ -60,12 +73,12 @@ pub async fn roll_back(fixture: &Fixture<'_>, to: &str) -> Result<()> {
         "--force-conflicts",
     ];
     fixture.db.cluster.api.helm(&rollback).await?;
-    wait_until_all_run(&fixture.db, to).await?;
+    wait_until_all_run(&fixture.db, released::COMMIT).await?;
     fixture.wait_for_writes("rollback").await.map(drop)
 }
 
 /// Makes a node of this build take over from a node of the release.
-async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>, old: &str) -> Result<()> {
+async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>) -> Result<()> {
     let db = &fixture.db;
     poll_until(
         "a synchronous standby of this build",
@@ -78,7 +91,7 @@ async fn kill_old_primary_once_standby_is_new(fixture: &mut Fixture<'_>, old: &s
     .await?;
     let epoch = db.status().await?.epoch.unwrap_or_default();
     let primary = db.primary().await?;
-    ensure(runs(&primary, old).is_ok(), || {
+    ensure(runs(&primary, released::COMMIT).is_ok(), || {
         "the rollout reached the primary before it could be killed".to_owned()
     })?;
 

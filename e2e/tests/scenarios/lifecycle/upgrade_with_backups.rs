@@ -12,18 +12,15 @@ use crate::support::backups::{self, Store, plugin};
 use crate::support::groups::{self, GROUP, MEMBER_PREFIX};
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    run_from(env, released::LATEST).await
-}
-
-pub async fn run_from(env: &TestEnv, release: &str) -> Result<()> {
-    install(env, release).await?;
+    let release = released::COMMIT;
+    install(env).await?;
     let store = Store::start(env).await?;
     let manifest = format!("{}  replicaGroups: [{{name: {GROUP}}}]\n", store.sample());
     let mut fixture = env.fixture_with(&manifest).await?;
     expect_copies(env, &fixture.db, release).await?;
-    upgrade(&mut fixture, release).await?;
+    upgrade(&mut fixture).await?;
     expect_copies(env, &fixture.db, images::TAG).await?;
-    roll_back(&fixture, release).await?;
+    roll_back(&fixture).await?;
     expect_copies(env, &fixture.db, release).await?;
     fixture.finish().await?;
 

@@ -1,13 +1,13 @@
-//! Upgrades from the third release under load, and then converts the volumes to segments. The primary
+//! Upgrades a cluster on tables from the last release under load, and then converts the volumes to segments. The primary
 //! is killed in the middle of each. No acknowledged write is lost.
 
 use std::time::Duration;
 
 use serde_json::json;
 use standby_e2e::command::poll_until;
-use standby_e2e::database::{Database, NODE_CONTAINER};
+use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::{faults, released};
+use standby_e2e::faults;
 
 use crate::lifecycle::upgrade_from_release::{install, upgrade};
 use crate::runner::TestEnv;
@@ -15,9 +15,10 @@ use crate::runner::TestEnv;
 const CONVERSION_TIMEOUT: Duration = Duration::from_mins(3);
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    install(env, released::THIRD).await?;
-    let mut fixture = env.fixture().await?;
-    upgrade(&mut fixture, released::THIRD).await?;
+    install(env).await?;
+    let on_tables = manifest("db") + "  formatLevel: 1\n";
+    let mut fixture = env.fixture_with(&on_tables).await?;
+    upgrade(&mut fixture).await?;
     ensure(count(&fixture.db, Layout::Tables).await? == 3, || {
         "the upgrade alone has converted a volume".to_owned()
     })?;

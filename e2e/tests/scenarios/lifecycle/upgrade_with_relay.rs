@@ -4,7 +4,7 @@
 use serde_json::json;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::error::Result;
-use standby_e2e::{images, operator, paths, released};
+use standby_e2e::{images, operator, paths};
 
 use super::upgrade_from_release::{install, wait_until_all_run};
 use crate::runner::{OPERATORS, TestEnv};
@@ -12,19 +12,8 @@ use crate::support::relay_client::RelayClient;
 use crate::support::relays::wait_for_message;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    run_from(env, released::LATEST, 2379).await
-}
-
-/// Upgrades from `release`, in which the followers' slice has `old_port`.
-pub async fn run_from(env: &TestEnv, release: &str, old_port: u16) -> Result<()> {
     let api = &env.cluster.api;
-    let wait_for_port = async |port: u16| {
-        let wait = format!(
-            "kubectl wait endpointslice/db.relay --for='jsonpath={{.ports[0].port}}={port}'"
-        );
-        api.shell(&env.namespace, &wait).await
-    };
-    install(env, release).await?;
+    install(env).await?;
     let db = env.database("db").await?;
     let [relayed, at_primary, at_follower] = HOSTS.map(|name| env.cluster.host(name));
     let template = json!({"spec": {"nodeSelector": {"kubernetes.io/hostname": relayed.node()}}});
@@ -39,7 +28,6 @@ pub async fn run_from(env: &TestEnv, release: &str, old_port: u16) -> Result<()>
         )],
     )
     .await?;
-    wait_for_port(old_port).await?;
     let clients = [
         RelayClient::on_host(&db, at_follower).await?,
         RelayClient::on_host(&db, relayed).await?,
@@ -47,7 +35,6 @@ pub async fn run_from(env: &TestEnv, release: &str, old_port: u16) -> Result<()>
 
     operator::deploy(&env.cluster, &paths::chart(), images::TAG, OPERATORS).await?;
     wait_until_all_run(&db, images::TAG).await?;
-    wait_for_port(2379).await?;
     api.shell(&env.namespace, "kubectl rollout status daemonset/db-relay")
         .await?;
     for client in clients {
