@@ -3,27 +3,32 @@ name: ""
 
 # Further settings and objects for one kind of application:
 #   kamaji     Authentication, certificates from cert-manager, and a DataStore.
-#   plaintext  No TLS, for clients that have none. Requires spec.networkPolicy.clientsFrom.
+#   plaintext  No TLS, for clients that have none. Only the cluster's namespace may connect, unless
+#              spec.networkPolicy.clientsFrom lists the sources.
 preset: ""
+
+# When a ZEO cluster without spec.zeo.pack.schedule is packed, as a cron expression in UTC, or "" for never.
+# Such a pack removes the history that is older than spec.zeo.pack.keepDays (7). It removes unreachable
+# objects only if spec.zeo.pack.garbageCollection is set to true.
+packSchedule: "0 3 * * 6"
 
 # The spec of the StandbyCluster. Any of its fields may be set here. false turns off relay, resources,
 # placement or a map in those, and null removes any of these defaults.
-# Unless they are set, etcd's quota is 40 % of a volume of 6Gi or more, and its history is kept for an
-# hour (with the preset kamaji, for five minutes).
+# Unless they are set, volumes may grow to five times their size, etcd's quota is 40 % of a volume of 6Gi
+# or more, and its history is kept for an hour (with the preset kamaji, for five minutes).
 spec:
   interface: Etcd
   instances: 3
-  # Clients connect to NAME-relay. Unless it is set, a new cluster gets `fallback: Direct`.
-  # Every host runs a relay, which reserves a pod, 10m of CPU and 8Mi of memory there. For production,
-  # request more CPU. That is not the default, because existing relays might then not fit their hosts:
-  #   resources: {requests: {cpu: 250m, memory: 8Mi}}
+  # Clients connect to NAME-relay. Every host runs a relay, which reserves a pod, 100m of CPU and 8Mi of
+  # memory there.
   relay: {}
   # Refuses to delete the cluster or its namespace. `helm uninstall` then leaves all objects in place.
   deletionProtection: true
   storage:
     size: 20Gi
     deletionPolicy: Retain
-  # No CPU limit, because a throttled node delays every write.
+  # No CPU limit, because a throttled node delays every write. If you change only one of a request and its
+  # limit, the other follows where it must.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
     limits: {memory: 1Gi}

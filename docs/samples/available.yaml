@@ -13,6 +13,6 @@ spec:
   resources:
     requests: {cpu: 500m}
     limits: {memory: 1Gi}
-  relay: {fallback: Direct}
+  relay: {}
   storage:
     size: 20Gi

@@ -9,7 +9,7 @@ spec:
   resources:
     requests: {cpu: 500m}
     limits: {memory: 1Gi}
-  relay: {fallback: Direct}
+  relay: {}
   storage:
     size: 20Gi
   backup:

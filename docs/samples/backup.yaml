@@ -12,7 +12,7 @@ spec:
   resources:
     requests: {cpu: 500m}
     limits: {memory: 1Gi}
-  relay: {fallback: Direct}
+  relay: {}
   storage:
     size: 20Gi
   backup:
@@ -22,8 +22,6 @@ spec:
       region: us-east-1
       credentialsSecret: {name: s3}
       encryptionSecret: {name: backup-keys}
-    # A new cluster restores the latest backup under its namespace and name, if there is one.
-    onCreate: RestoreIfPresent
     # These are the defaults.
     archiveInterval: 10s
     retention: 168h

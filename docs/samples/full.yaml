@@ -121,8 +121,8 @@ spec:
   # The Service NAME-relay. Default: none.
   # relay:
   #   mode: Host        # or Sidecar
-  #   fallback: Direct  # or PreferSameNode. Default: Disabled.
-  #   resources:        # Reserved on every host. Default: requests of 10m and 8Mi.
+  #   fallback: Direct  # or PreferSameNode, or Disabled
+  #   resources:        # Reserved on every host. Default: requests of 100m and 8Mi.
   #     requests: {cpu: 250m, memory: 8Mi}
   #   podTemplate:
   #     spec:
@@ -138,7 +138,7 @@ spec:
         podLabels:
           app: cart
   # Default: the operator's node image.
-  image: registry.example.org/standby-node:0.9.0
+  image: registry.example.org/standby-node:0.10.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
   podMetadata:

@@ -11,7 +11,6 @@ spec:
   interface: Etcd
   # Clients connect to https://db-relay:2379, with the Secret db-client-tls.
   relay:
-    fallback: Direct
     # Every host runs a relay and reserves this. On a busy host, the relay gets no more CPU.
     resources:
       requests: {cpu: 250m, memory: 8Mi}
@@ -22,7 +21,6 @@ spec:
     size: 8Gi
     # Needs a StorageClass with allowVolumeExpansion.
     maxSize: 100Gi
-    deletionPolicy: Retain
   # No CPU limit, because a throttled node delays every write.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
@@ -36,12 +34,9 @@ spec:
     # How far back a rewind can go without a restore.
     autoCompactionRetention: 1h
   backup:
-    # If the cluster is created again without its volumes, it restores its latest backup.
-    onCreate: RestoreIfPresent
     store:
       url: s3://backups/standby
       endpoint: https://s3.example.org   # omit for AWS, and set the region
       region: us-east-1
       credentialsSecret: {name: s3}
       encryptionSecret: {name: backup-keys}
-      requireEncryption: true

@@ -10,11 +10,7 @@ metadata:
 spec:
   interface: Zeo
   # Clients connect to site-relay:8100, with the Secret site-client-tls.
-  relay:
-    fallback: Direct
-    # Every host runs a relay and reserves this. On a busy host, the relay gets no more CPU.
-    resources:
-      requests: {cpu: 100m, memory: 8Mi}
+  relay: {}
   instances: 3
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
@@ -22,7 +18,6 @@ spec:
     size: 20Gi
     # Needs a StorageClass with allowVolumeExpansion.
     maxSize: 100Gi
-    deletionPolicy: Retain
   # No CPU limit, because a throttled node delays every write.
   resources:
     requests: {cpu: 500m, memory: 1Gi}
@@ -38,12 +33,9 @@ spec:
       # Turn this off if other databases refer to objects in this one, or if records are encrypted.
       garbageCollection: true
   backup:
-    # If the cluster is created again without its volumes, it restores its latest backup.
-    onCreate: RestoreIfPresent
     store:
       url: s3://backups/standby
       endpoint: https://s3.example.org   # omit for AWS, and set the region
       region: us-east-1
       credentialsSecret: {name: s3}
       encryptionSecret: {name: backup-keys}
-      requireEncryption: true

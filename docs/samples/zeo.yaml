@@ -8,11 +8,7 @@ spec:
   # Refuses to delete the cluster or its namespace.
   deletionProtection: true
   # Clients connect to site-relay:8100, which moves them off a host that has gone silent.
-  relay:
-    fallback: Direct
-    # Every host runs a relay and reserves this. On a busy host, the relay gets no more CPU.
-    resources:
-      requests: {cpu: 100m, memory: 8Mi}
+  relay: {}
   storage:
     size: 20Gi
     # The volumes grow before they fill, if the StorageClass has allowVolumeExpansion.

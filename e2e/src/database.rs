@@ -28,10 +28,14 @@ use standby_workload::{Target, Tls};
 pub const NODE_CONTAINER: &str = "node";
 
 /// Appended to a [`manifest`], runs a relay on every host, as the README does.
-pub const RELAY: &str = "  relay: {fallback: Direct}\n";
+pub const RELAY: &str = "  relay: {}\n";
 
 /// Like [`RELAY`], with member ports.
-pub const MEMBER_RELAY: &str = "  relay: {fallback: Direct, memberPorts: true}\n";
+pub const MEMBER_RELAY: &str = "  relay: {memberPorts: true}\n";
+
+/// Appended to a [`manifest`], turns TLS off, and admits the harness's clients, which are no pods.
+pub const PLAINTEXT: &str =
+    "  tls: {client: Disabled}\n  networkPolicy: {clientsFrom: [{cidr: 10.0.0.0/8}]}\n";
 
 /// Appended to a [`manifest`], keeps slow nodes in their roles.
 pub const KEEP_SLOW_NODES: &str = "  failover: {replaceSlowNodes: false}\n";

@@ -45,7 +45,7 @@ pub fn cluster() -> ValidatedCluster {
     let cluster: StandbyCluster = serde_json::from_value(json!({
         "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
         "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee", "generation": 1},
-        "spec": {"storage": {"size": "1Gi"}}
+        "spec": {"storage": {"size": "1Gi"}, "resources": {}}
     }))
     .expect("a cluster");
     validate(&cluster, &settings(), None).expect("a valid cluster")

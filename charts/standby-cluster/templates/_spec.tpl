@@ -57,19 +57,35 @@
 {{- if not (has $tls (list "" "Disabled")) -}}
 {{- fail (printf "preset plaintext needs spec.tls.client Disabled, was %s" $tls) -}}
 {{- end -}}
-{{- if not (and (dig "networkPolicy" "clientsFrom" list $spec) (dig "networkPolicy" "enabled" true $spec)) -}}
-{{- fail "preset plaintext needs spec.networkPolicy.clientsFrom and an enabled policy, because nothing else keeps other pods from the data" -}}
+{{- if not (dig "networkPolicy" "enabled" true $spec) -}}
+{{- fail "preset plaintext needs spec.networkPolicy.enabled, because nothing else keeps other pods from the data" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
 
-{{/* etcd's quota for a volume of this size. Empty where the operator's default of up to 2Gi fits. */}}
-{{- define "standby-cluster.quota" -}}
-{{- $mebibytesPer := dict "Mi" 1 "Gi" 1024 "Ti" 1048576 "M" 0.9536 "G" 953.6 "T" 953674 -}}
-{{- $unit := regexFind "[A-Za-z]*$" . -}}
-{{- $mebibytes := mulf (trimSuffix $unit .) (get $mebibytesPer $unit | default 0) | int64 -}}
-{{- if ge $mebibytes 6144 -}}
-{{- printf "%dMi" (min 1048576 (div (mul $mebibytes 2) 5)) -}}
+{{/* A quantity as a plain number. */}}
+{{- define "standby-cluster.amount" -}}
+{{- $factors := dict "" 1 "m" 1e-3 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 -}}
+{{- $unit := regexFind "[A-Za-z]*$" (toString .) -}}
+{{- mulf (trimSuffix $unit (toString .)) (get $factors $unit | default 0) -}}
+{{- end -}}
+
+{{/* Takes spec.resources, and resolves a request above its limit in favor of the amount that is not
+     the chart's default. Such a pod would never be created. */}}
+{{- define "standby-cluster.fitResources" -}}
+{{- $resources := . -}}
+{{- range $name, $default := dict "cpu" "500m" "memory" "1Gi" -}}
+{{- $request := dig "requests" $name "" $resources -}}
+{{- $limit := dig "limits" $name "" $resources -}}
+{{- if and $request $limit (gt (include "standby-cluster.amount" $request | float64) (include "standby-cluster.amount" $limit | float64)) -}}
+{{- if eq (toString $request) $default -}}
+{{- $_ := set $resources.requests $name $limit -}}
+{{- else if and (eq $name "memory") (eq (toString $limit) $default) -}}
+{{- $_ := set $resources.limits $name $request -}}
+{{- else -}}
+{{- fail (printf "spec.resources.requests.%s (%v) must be at most limits.%s (%v)" $name $request $name $limit) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- end -}}
 
@@ -80,12 +96,29 @@
 {{- $isKamaji := eq .Values.preset "kamaji" -}}
 {{- $spec := deepCopy .Values.spec -}}
 {{- $tls := $spec.tls | default dict -}}
-{{- if ne (toString $spec.interface) "Zeo" -}}
+{{- $mebibytes := divf (include "standby-cluster.amount" $spec.storage.size) 1048576 | int64 -}}
+{{- if not $spec.storage.maxSize -}}
+{{- $_ := set $spec.storage "maxSize" (printf "%dGi" (div (add (mul $mebibytes 5) 1023) 1024)) -}}
+{{- end -}}
+{{- /* Without the key, the CRD would give the cluster its own default. */ -}}
+{{- $_ := set $spec "resources" ($spec.resources | default dict) -}}
+{{- include "standby-cluster.fitResources" $spec.resources -}}
+{{- if eq (toString $spec.interface) "Zeo" -}}
+{{- $zeo := $spec.zeo | default dict -}}
+{{- $pack := $zeo.pack | default dict -}}
+{{- if and .Values.packSchedule (not $pack.schedule) -}}
+{{- $_ := set $pack "schedule" .Values.packSchedule -}}
+{{- /* No server can see references from other databases, so only the user may allow this. */ -}}
+{{- $_ := set $pack "garbageCollection" ($pack.garbageCollection | default false) -}}
+{{- $_ := set $zeo "pack" $pack -}}
+{{- $_ := set $spec "zeo" $zeo -}}
+{{- end -}}
+{{- else -}}
 {{- $etcd := $spec.etcd | default dict -}}
 {{- $given := keys $etcd | join " " -}}
-{{- $quota := include "standby-cluster.quota" (toString $spec.storage.size) -}}
-{{- if and $quota (not (contains "quota" $given)) -}}
-{{- $_ := set $etcd "quota" $quota -}}
+{{- /* On a smaller volume, the operator's default of up to 2Gi fits. */ -}}
+{{- if and (ge $mebibytes 6144) (not (contains "quota" $given)) -}}
+{{- $_ := set $etcd "quota" (printf "%dMi" (min 1048576 (div (mul $mebibytes 2) 5))) -}}
 {{- end -}}
 {{- if not (contains "autoCompaction" $given) -}}
 {{- /* Kamaji turns off the API servers' own compaction. */ -}}

@@ -74,4 +74,97 @@ spec:
     selector: {}
     parameterNotFoundAction: Allow
   validationActions: [Deny]
+---
+# Evaluated once for each StandbyCluster in the namespace of a PVC that is to be deleted.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-protect-volumes
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  # With Fail, no retained PVC could be deleted while the CRD is missing.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: standby.dev/v1alpha1
+    kind: StandbyCluster
+  matchConstraints:
+    objectSelector:
+      matchExpressions:
+        - {key: standby.dev/instance, operator: Exists}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [persistentvolumeclaims]
+        operations: [DELETE]
+  variables:
+    - name: isProtected
+      expression: >-
+        params.?spec.?deletionProtection.orValue(false) &&
+        params.metadata.name == oldObject.metadata.labels[?'standby.dev/cluster'].orValue('')
+    # While no primary is known, any volume may be the last one with every write.
+    - name: isComplete
+      expression: >-
+        params.?status.?primary.orValue(oldObject.metadata.name) == oldObject.metadata.name ||
+        oldObject.metadata.name in params.status.?synchronous.orValue([]) ||
+        params.status.?nodes.orValue([]).exists(node, node.name == oldObject.metadata.name && node.promotable)
+    # An operator decides by the recorded view, which the status may lag behind. Unlike kubectl, it names
+    # the UID. Its account is not named here, because these policies also cover other installations.
+    - name: isByOperator
+      expression: >-
+        request.?options.?preconditions.?uid.hasValue() &&
+        authorizer.group('standby.dev').resource('standbyviews').namespace(request.namespace).check('update').allowed()
+  validations:
+    - expression: >-
+        !variables.isProtected || !variables.isComplete || has(namespaceObject.metadata.deletionTimestamp) ||
+        variables.isByOperator
+      reason: Forbidden
+      messageExpression: >-
+        'PVC ' + oldObject.metadata.name + ' may be one of the last copies with every write of StandbyCluster ' +
+        params.metadata.name + ', which has spec.deletionProtection. To allow its deletion, run: ' +
+        'kubectl -n ' + params.metadata.namespace + ' patch sbc ' + params.metadata.name +
+        ' {{ $unlock }}'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-protect-volumes
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  policyName: {{ $name }}-protect-volumes
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Refuses nothing. Its warning is the only way to show the user of `kubectl delete` what stays.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-retained-volumes
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - apiGroups: [standby.dev]
+        apiVersions: ["*"]
+        resources: [standbyclusters]
+        operations: [DELETE]
+  validations:
+    - expression: >-
+        oldObject.spec.storage.deletionPolicy != 'Retain' || oldObject.spec.?deletionProtection.orValue(false) ||
+        has(namespaceObject.metadata.deletionTimestamp)
+      messageExpression: >-
+        'the cluster is deleted, but its PVCs and CAs stay for a new cluster named ' + oldObject.metadata.name +
+        '. To delete its data too, run: kubectl -n ' + oldObject.metadata.namespace +
+        ' delete pvc,secret -l standby.dev/cluster=' + oldObject.metadata.name
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-retained-volumes
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  policyName: {{ $name }}-retained-volumes
+  validationActions: [Warn]
 {{- end }}

@@ -6,11 +6,7 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay:
-    fallback: Direct
-    # Every host runs a relay and reserves this. On a busy host, the relay gets no more CPU.
-    resources:
-      requests: {cpu: 100m, memory: 8Mi}
+  relay: {}
   storage:
     size: 20Gi
     # The volumes grow before they fill, if the StorageClass has allowVolumeExpansion.
@@ -42,11 +38,7 @@ metadata:
 spec:
   interface: Zeo
   deletionProtection: true
-  relay:
-    fallback: Direct
-    # Every host runs a relay and reserves this. On a busy host, the relay gets no more CPU.
-    resources:
-      requests: {cpu: 100m, memory: 8Mi}
+  relay: {}
   storage:
     size: 20Gi
     # The volumes grow before they fill, if the StorageClass has allowVolumeExpansion.

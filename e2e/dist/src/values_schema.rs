@@ -61,6 +61,7 @@ pub fn generate() -> String {
             "enabled": {"type": "boolean"},
             "name": text,
             "preset": {"enum": ["", "kamaji", "plaintext"]},
+            "packSchedule": text,
             "spec": spec,
             "kamaji": closed_object(&kamaji),
             "test": closed_object(&json!({"image": {"type": "string", "minLength": 1}})),

@@ -80,6 +80,15 @@ impl Application {
     pub async fn new(db: &Database<'_>) -> Result<Self> {
         let tls = db.target().await?.tls;
         let tls = tls.ok_or_else(|| Error::Unexpected(format!("{} has no TLS", db.name)))?;
+        Self::with_names(&tls, &Self::names_of(db).await?)
+    }
+
+    /// Gives the names of `db` their current addresses, as DNS would after it was created again.
+    pub async fn refresh_names(&self, db: &Database<'_>) -> Result<()> {
+        self.write_hosts(&Self::names_of(db).await?)
+    }
+
+    async fn names_of(db: &Database<'_>) -> Result<Vec<(String, String)>> {
         let services = db.cluster.api.objects::<Service>(&db.namespace);
         let mut names = Vec::new();
         for service in services.list(&ListParams::default()).await? {
@@ -95,32 +104,39 @@ impl Application {
             let address = pod_address(&db.pod(&node.name).await?)?.to_owned();
             names.push((format!("{}.{}-nodes", node.name, db.name), address));
         }
-        Self::with_names(&tls, &names)
+        Ok(names)
     }
 
-    /// An application that resolves each name to the IP address paired with it.
-    pub fn with_names(tls: &Tls, names: &[(String, String)]) -> Result<Self> {
+    /// Writes in place, because a running program has the file mounted.
+    fn write_hosts(&self, names: &[(String, String)]) -> Result<()> {
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
         for (name, address) in names {
             // Writing to a `String` cannot fail.
             let _ = writeln!(hosts, "{address} {name}");
         }
+        let path = self.directory().join("hosts");
+        std::fs::write(&path, hosts).map_err(Error::file("write", &path))
+    }
+
+    /// An application that resolves each name to the IP address paired with it.
+    pub fn with_names(tls: &Tls, names: &[(String, String)]) -> Result<Self> {
         let directory = TempDir::new().map_err(Error::file("create", std::env::temp_dir()))?;
         for (name, text) in [
             ("ca.crt", &tls.authority),
             ("tls.crt", &tls.certificate),
             ("tls.key", &tls.key),
-            ("hosts", &hosts),
         ] {
             let path = directory.path().join(name);
             std::fs::write(&path, text).map_err(Error::file("write", &path))?;
         }
-        Ok(Self {
+        let application = Self {
             directory,
             node: None,
             pod_process: None,
             api_port: API_PORT + 1,
-        })
+        };
+        application.write_hosts(names)?;
+        Ok(application)
     }
 
     /// Moves the application to a host, given by its Node name, so that it uses that host's

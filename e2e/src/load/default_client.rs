@@ -39,7 +39,8 @@ pub struct Settings {
 /// A running client. Dropping it kills its process.
 pub struct DefaultClient {
     _child: Child,
-    _application: Application,
+    /// Its certificates and names.
+    pub application: Application,
     input: ChildStdin,
     report: Arc<Mutex<Report>>,
     prefix: String,
@@ -120,7 +121,7 @@ impl DefaultClient {
         let client = Self {
             input: child.stdin.take().expect("standard input is piped"),
             _child: child,
-            _application: application,
+            application,
             report,
             prefix,
             log,

@@ -65,6 +65,7 @@ scenarios! {
     clients::relay_evicted: AllFailures.both_interfaces().also_on_member_ports(),
     clients::relay_standby_host_gone: Core.etcd_only(),
     failover::leader_and_primary_gone: AllFailures,
+    lifecycle::smallest_manifest: Core.etcd_only(),
     lifecycle::delete: Core,
     zeo::zeo_failover: Core,
     // The released operator would not understand the previous test's clusters.
@@ -253,10 +254,8 @@ scenarios! {
     clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
     lifecycle::upgrade_with_relay: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::upgrade_fallback_port: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::upgrade_skipping_release: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::upgrade_from_release: Full.etcd_only().timeout(lifecycle::upgrade_from_release::TIMEOUT),
+    lifecycle::upgrade_from_release: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
 }
 
 fn main() -> ExitCode {

@@ -83,7 +83,7 @@ spec:
                         type: string
                     type: object
                   onCreate:
-                    description: 'What a new cluster does if the store has backups under its namespace and name. Empty: it ignores them, and warns. RestoreIfPresent: it restores the latest state, and uses spec.bootstrap or starts empty only if there are none. Retained PVCs win over both. Defaults to Empty.'
+                    description: 'What a new cluster without spec.bootstrap does if the store has backups under its namespace and name. RestoreIfPresent: it restores the latest state, and starts empty only if there are none. Empty: it ignores them, and warns. Retained PVCs win over both. Defaults to RestoreIfPresent.'
                     enum:
                     - Empty
                     - RestoreIfPresent
@@ -184,7 +184,7 @@ spec:
                         minLength: 1
                         type: string
                       requireEncryption:
-                        description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                        description: Whether restores and verifications refuse objects that are not encrypted, which can be forged without a key. Set it to false to restore a time from before the key. Defaults to true with encryptionSecret, which it needs.
                         type: boolean
                       serverSideEncryption:
                         description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
@@ -285,6 +285,12 @@ spec:
                   etcd:
                     description: Copies a running etcd, kine or StandbyCluster.
                     properties:
+                      allowMissingKeys:
+                        description: Accepts a copy that lacks the source's keys of the v2 API, or those that kine cannot list.
+                        type: boolean
+                      allowMissingWrites:
+                        description: 'Without follow: accepts a copy that lacks the writes which the source takes meanwhile.'
+                        type: boolean
                       credentialsSecret:
                         description: 'A Secret with those keys that the source needs: ca.crt; tls.crt and tls.key; username and password. With authentication, the user needs the role root.'
                         properties:
@@ -410,7 +416,7 @@ spec:
                             minLength: 1
                             type: string
                           requireEncryption:
-                            description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                            description: Whether restores and verifications refuse objects that are not encrypted, which can be forged without a key. Set it to false to restore a time from before the key. Defaults to true with encryptionSecret, which it needs.
                             type: boolean
                           serverSideEncryption:
                             description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
@@ -575,7 +581,7 @@ spec:
                             minLength: 1
                             type: string
                           requireEncryption:
-                            description: Makes restores and verifications refuse objects that are not encrypted, instead of warning. Needs encryptionSecret.
+                            description: Whether restores and verifications refuse objects that are not encrypted, which can be forged without a key. Set it to false to restore a time from before the key. Defaults to true with encryptionSecret, which it needs.
                             type: boolean
                           serverSideEncryption:
                             description: 'Encryption header of S3 uploads, for policies that demand one: AES256, aws:kms or aws:kms:dsse.'
@@ -954,8 +960,8 @@ spec:
                       description: A site that may subscribe to the feed.
                       properties:
                         mayTakeOver:
-                          default: false
-                          description: Whether this cluster stops accepting writes when the site reports that it was promoted by force. Any holder of the site's certificate can then stop this cluster.
+                          default: true
+                          description: Whether this cluster stops accepting writes when the site reports that it was promoted by force. Any holder of the site's certificate can then stop this cluster. If false, both sites accept writes after such a promotion, and those of one are lost.
                           type: boolean
                         name:
                           description: 'Name of the site: at most 15 of a-z, 0-9 and -, starting with a letter.'
@@ -1074,10 +1080,15 @@ spec:
                 description: The NetworkPolicy for the cluster's pods.
                 properties:
                   clientsFrom:
-                    description: Sources allowed to connect as clients. If empty, all sources are allowed.
+                    description: Sources allowed to connect as clients. If empty, all are allowed where clients need a certificate or a password. Otherwise only the cluster's own namespace and the Services' loadBalancerSourceRanges are.
                     items:
-                      description: A set of pods that may connect.
+                      description: A set of pods, or of addresses, that may connect.
                       properties:
+                        cidr:
+                          description: A CIDR block outside the pods' network, such as 10.1.0.0/16. It must cover the address that the nodes see, which behind a NodePort or a load balancer is often that of a host.
+                          maxLength: 43
+                          minLength: 1
+                          type: string
                         namespaceLabels:
                           additionalProperties:
                             maxLength: 63
@@ -1093,6 +1104,10 @@ spec:
                           maxProperties: 32
                           type: object
                       type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .cidr
+                        message: 'cidr and labels cannot be combined: list them as two sources'
+                        rule: '!has(self.cidr) || !(has(self.namespaceLabels) || has(self.podLabels))'
                     maxItems: 16
                     type: array
                   egress:
@@ -1133,7 +1148,7 @@ spec:
                     properties:
                       hosts:
                         default: Required
-                        description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other is eligible. Preferred: best effort. Defaults to Required.'
+                        description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other can take them, and move apart once one can. Preferred: best effort. Defaults to Required.'
                         enum:
                         - Required
                         - Preferred
@@ -1216,10 +1231,10 @@ spec:
                 - Confirmed
                 type: string
               relay:
-                description: 'Creates the Service NAME-relay. A relay on the client''s host moves it to a new primary, whatever its settings. {fallback: Direct} is recommended.'
+                description: Creates the Service NAME-relay. A relay on the client's host moves it to a new primary, whatever its settings. {} is recommended, and runs a small pod on every host.
                 properties:
                   fallback:
-                    description: 'Where NAME-relay leads the clients of a host that has no ready relay. Direct: to a node, which is recommended. That serves one such host per node with Etcd, and one in all with Zeo. PreferSameNode: to the primary or another host''s relay. That serves any number of hosts, and needs kube-proxy 1.34 or later. Disabled: nowhere, so they cannot connect. Defaults to Disabled.'
+                    description: 'Where NAME-relay leads the clients of a host that has no ready relay. Direct: to a node. That serves one such host per node with Etcd, and one in all with Zeo. PreferSameNode: to the primary or another host''s relay. That serves any number of hosts, and needs kube-proxy 1.34 or later. Disabled: nowhere, so they cannot connect. Defaults to Direct.'
                     enum:
                     - Disabled
                     - Direct
@@ -1239,7 +1254,7 @@ spec:
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   resources:
-                    description: Compute resources of each relay, which are reserved on every host that runs one. They replace the default requests of 10m of CPU and 8Mi of memory. An amount that podTemplate also sets is taken from there. Sidecars are not affected.
+                    description: Compute resources of each relay, which are reserved on every host that runs one. They replace the default requests of 100m of CPU and 8Mi of memory. An amount that podTemplate also sets is taken from there. Sidecars are not affected.
                     properties:
                       limits:
                         additionalProperties:
@@ -1307,7 +1322,7 @@ spec:
                           properties:
                             hosts:
                               default: Required
-                              description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other is eligible. Preferred: best effort. Defaults to Required.'
+                              description: 'Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an autoscaler add one. Required: pods share a host only if no other can take them, and move apart once one can. Preferred: best effort. Defaults to Required.'
                               enum:
                               - Required
                               - Preferred
@@ -1511,8 +1526,13 @@ spec:
                 - site
                 type: object
               resources:
-                default: {}
-                description: Compute resources of each node. If empty, pods get the operator's default requests.
+                default:
+                  limits:
+                    memory: 1Gi
+                  requests:
+                    cpu: 100m
+                    memory: 1Gi
+                description: Compute resources of each node. A node sizes its caches and its guards against overload from the memory limit. Any value replaces the whole default. With {}, pods get the operator's default requests, and no limit.
                 properties:
                   limits:
                     additionalProperties:
@@ -1781,8 +1801,8 @@ spec:
                 description: The persistent volume of each node.
                 properties:
                   deletionPolicy:
-                    default: Delete
-                    description: 'What happens to the PVCs when the cluster is deleted. Delete: they are deleted too. Retain: they are kept, and a new cluster with the same name adopts them. Defaults to Delete.'
+                    default: Retain
+                    description: 'What happens to the PVCs and the CAs when the cluster is deleted. Retain: they are kept, and a new cluster with the same name adopts them. Delete: they are deleted too. The PVC of a node that is removed from a running cluster is deleted in either case. Defaults to Retain.'
                     enum:
                     - Delete
                     - Retain
@@ -1984,6 +2004,9 @@ spec:
             - fieldPath: .replicaGroups
               message: 'a cluster has at most 30 nodes: instances plus the instances of all groups'
               rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30'
+            - fieldPath: .services
+              message: 'clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom (such as [{cidr: 10.1.0.0/16}]) with an enabled policy, or the Service''s loadBalancerSourceRanges'
+              rule: self.tls.client == 'Mutual' || (has(self.etcd) && has(self.etcd.auth)) || (self.networkPolicy.enabled && has(self.networkPolicy.clientsFrom) && self.networkPolicy.clientsFrom.size() > 0) || ((!has(self.services.readWrite) || self.services.readWrite.type == 'ClusterIP' || (has(self.services.readWrite.loadBalancerSourceRanges) && self.services.readWrite.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.readOnly) || self.services.readOnly.type == 'ClusterIP' || (has(self.services.readOnly.loadBalancerSourceRanges) && self.services.readOnly.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.read) || self.services.read.type == 'ClusterIP' || (has(self.services.read.loadBalancerSourceRanges) && self.services.read.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.highAvailability) || self.services.highAvailability.type == 'ClusterIP' || (has(self.services.highAvailability.loadBalancerSourceRanges) && self.services.highAvailability.loadBalancerSourceRanges.size() > 0)) && (!has(self.replicaGroups) || self.replicaGroups.all(g, (!has(g.service) || g.service.type == 'ClusterIP' || (has(g.service.loadBalancerSourceRanges) && g.service.loadBalancerSourceRanges.size() > 0)))))
           status:
             default:
               observedGeneration: -1
@@ -2661,7 +2684,7 @@ spec:
                 format: int32
                 type: integer
               restoreFallback:
-                description: Set if backup.onCreate found no archive, so that the cluster uses spec.bootstrap or starts empty.
+                description: Set if backup.onCreate found no archive, so that the cluster starts empty.
                 properties:
                   location:
                     description: Where the archive was looked for.

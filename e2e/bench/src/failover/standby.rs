@@ -58,7 +58,7 @@ pub(super) async fn measure(setup: &Setup<'_>, results: &mut Results) -> Result<
     if !zeo.is_empty() {
         let manifest = Interface::Zeo.select_in(&database::unthrottled_manifest("zeo"))
             + database::RELAY
-            + "  tls:\n    client: Disabled\n";
+            + database::PLAINTEXT;
         let manifest = with_resources(&manifest, RECOMMENDED_MILLICORES);
         let db = Database::apply(&cluster, &namespace.name, &manifest).await?;
         for case in zeo {

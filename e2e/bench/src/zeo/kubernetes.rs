@@ -25,7 +25,7 @@ async fn with_database<T>(
     operator::install(&cluster, 2, Profile::Release, setup.progress).await?;
     let namespace = cluster.api.namespace("bench-zeo").await?;
     let manifest = database::unthrottled_manifest("db").replace("size: 1Gi", "size: 8Gi")
-        + "  tls:\n    client: Disabled\n";
+        + database::PLAINTEXT;
     let db = Database::apply(
         &cluster,
         &namespace.name,

@@ -33,7 +33,7 @@ const HA_PORT: u16 = 2384;
 
 /// The manifest of a cluster for this load. etcd's recording client cannot use TLS.
 pub fn plaintext_manifest(name: &str) -> String {
-    manifest(name) + "  tls:\n    client: Disabled\n"
+    manifest(name) + crate::database::PLAINTEXT
 }
 
 fn program() -> Result<PathBuf> {

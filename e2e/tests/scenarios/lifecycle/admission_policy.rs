@@ -4,6 +4,7 @@
 use kube::ResourceExt;
 use serde_json::json;
 use standby_e2e::command::poll_until;
+use standby_e2e::database::manifest;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::fixture::Fixture;
 use standby_e2e::limits::FAILOVER_TIMEOUT;
@@ -39,7 +40,7 @@ const PROBE: &str = r#"kubectl run probe --image=none --dry-run=server \
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let fixture = env.fixture().await?;
+    let fixture = env.fixture_with(&(manifest("db") + "  resources: {}\n")).await?;
     api.apply_text(&POLICY.replace("NAMESPACE", &env.namespace))
         .await?;
     let replaced = replace_replica(env, &fixture).await;

@@ -1,8 +1,11 @@
-//! Without an operator, the API server refuses to delete a protected cluster or its namespace. Deleting
-//! the CRDs cannot be refused, but afterwards the old client certificate reads every write.
+//! Without an operator, the API server refuses to delete a protected cluster, its namespace or its
+//! complete copies. Deleting the CRDs cannot be refused, but afterwards the old client certificate reads every write.
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use kube::ResourceExt;
+use kube::api::{DeleteParams, Preconditions};
 use standby_e2e::command::poll_until;
-use standby_e2e::database::manifest;
+use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, NAMESPACE_GONE_TIMEOUT};
 use standby_e2e::load::records::Records;
@@ -28,7 +31,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .await?;
     let refused = async {
         operator::wait_for_operators(&env.cluster, 0).await?;
-        records.write_during(&old, expect_refusals(env)).await
+        records.write_during(&old, expect_refusals(env, &db)).await
     };
     let refused = Box::pin(refused).await;
     reinstall(env).await?;
@@ -50,7 +53,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     records.expect_copy("db-rw", &target).await
 }
 
-async fn expect_refusals(env: &TestEnv) -> Result<()> {
+async fn expect_refusals(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     let api = &env.cluster.api;
     let namespace = &env.namespace;
     let is_refused = async |arguments: &str| {
@@ -76,11 +79,25 @@ async fn expect_refusals(env: &TestEnv) -> Result<()> {
         "sbc db --wait=false --cascade=foreground".to_owned(),
         format!("--raw /apis/standby.dev/v1alpha1/namespaces/{namespace}/standbyclusters"),
         format!("namespace {namespace} --wait=false"),
+        format!("pvc {} --wait=false", db.primary().await?.name_any()),
+        format!("pvc {} --wait=false", db.standby().await?.name_any()),
+        format!("--raw /api/v1/namespaces/{namespace}/persistentvolumeclaims?dryRun=All"),
     ] {
         ensure(is_refused(&arguments).await, || {
             format!("kubectl delete {arguments} was not refused")
         })?;
     }
+    let replica = db.replica().await?.name_any();
+    let replace = format!("kubectl delete pvc {replica} --dry-run=server");
+    api.shell(namespace, &replace).await?;
+    // The operator names the UID, and decides by the recorded view instead of the status.
+    let primary = db.pvc(&db.primary().await?).await?;
+    let by_uid = DeleteParams::default().dry_run().preconditions(Preconditions {
+        uid: primary.uid(),
+        resource_version: None,
+    });
+    let pvcs = api.objects::<PersistentVolumeClaim>(namespace);
+    pvcs.delete(&primary.name_any(), &by_uid).await?;
     Ok(())
 }
 

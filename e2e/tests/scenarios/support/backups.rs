@@ -46,7 +46,6 @@ impl Store {
         let sample = format!("{head}  storage:\n    size: 1Gi\n  backup:\n{backup}");
         backups::with_store(&sample, &self.server)
             .replace("  deletionProtection: true\n", "")
-            .replace("    onCreate: RestoreIfPresent\n", "")
             .replace("archiveInterval: 10s", "archiveInterval: 1s")
     }
 

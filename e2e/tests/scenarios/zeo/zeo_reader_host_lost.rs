@@ -2,7 +2,7 @@
 //! seconds, and never an older transaction. A switchover then fails none of its reads.
 
 use kube::ResourceExt;
-use standby_e2e::database::{RELAY, manifest};
+use standby_e2e::database::{PLAINTEXT, RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::switch_over_to;
 use standby_e2e::faults::{heal, host_of};
@@ -15,7 +15,7 @@ const GAP_MAX_MS: f64 = 3_000.0;
 const READS: usize = 50;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let text = manifest("db") + RELAY + "  tls: {client: Disabled}\n";
+    let text = manifest("db") + RELAY + PLAINTEXT;
     let db = env.database_with(&text).await?;
     db.wait_for_relays().await?;
     let primary = db.primary().await?;

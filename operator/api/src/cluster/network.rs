@@ -42,11 +42,11 @@ pub struct Relay {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "RelayMode")]
     pub mode: Option<RelayMode>,
-    /// Where NAME-relay leads the clients of a host that has no ready relay. Direct: to a node,
-    /// which is recommended. That serves one such host per node with Etcd, and one in all with Zeo.
+    /// Where NAME-relay leads the clients of a host that has no ready relay. Direct: to a node.
+    /// That serves one such host per node with Etcd, and one in all with Zeo.
     /// PreferSameNode: to the primary or another host's relay. That serves any number of hosts, and
     /// needs kube-proxy 1.34 or later. Disabled: nowhere, so they cannot connect. Defaults to
-    /// Disabled.
+    /// Direct.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "RelayFallback")]
     pub fallback: Option<RelayFallback>,
@@ -56,7 +56,7 @@ pub struct Relay {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_ports: Option<bool>,
     /// Compute resources of each relay, which are reserved on every host that runs one. They replace
-    /// the default requests of 10m of CPU and 8Mi of memory. An amount that podTemplate also sets
+    /// the default requests of 100m of CPU and 8Mi of memory. An amount that podTemplate also sets
     /// is taken from there. Sidecars are not affected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
@@ -164,7 +164,9 @@ pub struct NetworkPolicyOptions {
     /// Whether the operator manages a NetworkPolicy for the cluster.
     #[serde(default = "network_policy_enabled_default")]
     pub enabled: bool,
-    /// Sources allowed to connect as clients. If empty, all sources are allowed.
+    /// Sources allowed to connect as clients. If empty, all are allowed where clients need a
+    /// certificate or a password. Otherwise only the cluster's own namespace and the Services'
+    /// loadBalancerSourceRanges are.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub clients_from: Vec<NetworkSource>,
@@ -174,10 +176,20 @@ pub struct NetworkPolicyOptions {
     pub egress: bool,
 }
 
-/// A set of pods that may connect.
+/// A set of pods, or of addresses, that may connect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("!has(self.cidr) || !(has(self.namespaceLabels) || has(self.podLabels))").field_path(".cidr").message(
+        "cidr and labels cannot be combined: list them as two sources"
+    )
+)]
 pub struct NetworkSource {
+    /// A CIDR block outside the pods' network, such as 10.1.0.0/16. It must cover the address that
+    /// the nodes see, which behind a NodePort or a load balancer is often that of a host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 43))]
+    pub cidr: Option<String>,
     /// Namespace labels to match. If empty, only the cluster's own namespace matches.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]

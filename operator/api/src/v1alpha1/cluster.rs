@@ -135,6 +135,9 @@ use crate::zeo::ZeoOptions;
     ),
     validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30").field_path(".replicaGroups").message(
         "a cluster has at most 30 nodes: instances plus the instances of all groups"
+    ),
+    validation = Rule::new(&exposed_services_list_sources()).field_path(".services").message(
+        "clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom (such as [{cidr: 10.1.0.0/16}]) with an enabled policy, or the Service's loadBalancerSourceRanges"
     )
 )]
 #[non_exhaustive]
@@ -191,8 +194,10 @@ pub struct StandbyClusterSpec {
     /// Background verification of every copy.
     #[serde(default)]
     pub scrub: Scrub,
-    /// Compute resources of each node. If empty, pods get the operator's default requests.
-    #[serde(default)]
+    /// Compute resources of each node. A node sizes its caches and its guards against overload from
+    /// the memory limit. Any value replaces the whole default. With {}, pods get the operator's
+    /// default requests, and no limit.
+    #[serde(default = "resources_default")]
     pub resources: Resources,
     /// TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
     #[serde(default)]
@@ -217,7 +222,7 @@ pub struct StandbyClusterSpec {
     #[serde(default)]
     pub services: ServiceOptions,
     /// Creates the Service NAME-relay. A relay on the client's host moves it to a new primary,
-    /// whatever its settings. {fallback: Direct} is recommended.
+    /// whatever its settings. {} is recommended, and runs a small pod on every host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<Relay>,
     /// Continuous backup to object storage or a PVC. Raises the format level to 2.
@@ -294,7 +299,7 @@ impl StandbyClusterSpec {
             format_level: None,
             storage,
             scrub: Scrub::default(),
-            resources: Resources::default(),
+            resources: resources_default(),
             tls: Tls::default(),
             placement: Placement::default(),
             replica_groups: Vec::new(),
@@ -410,6 +415,35 @@ impl Default for Failover {
             replace_slow_nodes: replace_slow_nodes_default(),
         }
     }
+}
+
+/// There is no CPU limit, because a throttled node delays every write. The request lets three nodes
+/// and a relay fit a host with two CPUs.
+fn resources_default() -> Resources {
+    let amount = |name: &str, amount: &str| (name.to_owned(), Quantity(amount.to_owned()));
+    Resources {
+        requests: [amount("cpu", "100m"), amount("memory", "1Gi")].into(),
+        limits: [amount("memory", "1Gi")].into(),
+    }
+}
+
+/// The CEL rule that no Service offers the data to everyone outside Kubernetes without credentials.
+fn exposed_services_list_sources() -> String {
+    let is_restricted = |service: &str| {
+        format!(
+            "(!has({service}) || {service}.type == 'ClusterIP' || \
+             (has({service}.loadBalancerSourceRanges) && {service}.loadBalancerSourceRanges.size() > 0))"
+        )
+    };
+    let own = ["readWrite", "readOnly", "read", "highAvailability"]
+        .map(|name| is_restricted(&format!("self.services.{name}")))
+        .join(" && ");
+    let of_group = is_restricted("g.service");
+    format!(
+        "self.tls.client == 'Mutual' || (has(self.etcd) && has(self.etcd.auth)) || \
+         (self.networkPolicy.enabled && has(self.networkPolicy.clientsFrom) && self.networkPolicy.clientsFrom.size() > 0) || \
+         ({own} && (!has(self.replicaGroups) || self.replicaGroups.all(g, {of_group})))"
+    )
 }
 
 fn instances_default() -> i32 {

@@ -598,3 +598,53 @@ fn malformed_scrub_settings_are_refused() {
         assert_eq!(validate(None, &spec(good)), "");
     }
 }
+
+#[test]
+fn a_new_cluster_has_a_memory_limit_and_a_stored_one_keeps_its_resources() {
+    let schema = schema_of("StandbyCluster");
+    let resources = |spec| apply_defaults(&schema, &cluster(&spec))["spec"]["resources"].clone();
+    assert_eq!(
+        resources(json!({ "storage": { "size": "1Gi" } })),
+        json!({ "requests": { "cpu": "100m", "memory": "1Gi" }, "limits": { "memory": "1Gi" } })
+    );
+    assert_eq!(
+        resources(json!({ "storage": { "size": "1Gi" }, "resources": {} })),
+        json!({})
+    );
+}
+
+#[test]
+fn without_credentials_an_external_service_must_list_its_sources() {
+    let balancer = json!({ "type": "LoadBalancer" });
+    let errors = |changes: Value| {
+        let mut spec = json!({
+            "storage": { "size": "1Gi" },
+            "tls": { "client": "ServerOnly" },
+            "services": { "readWrite": balancer },
+        });
+        let fields = changes.as_object().expect("an object").clone();
+        spec.as_object_mut().expect("an object").extend(fields);
+        validate(None, &cluster(&spec))
+    };
+    let sources = json!([{ "cidr": "10.1.0.0/16" }]);
+    let group = json!({ "name": "eu", "instances": 1, "service": balancer });
+    for refused in [
+        json!({}),
+        json!({ "tls": { "client": "Disabled" }, "services": { "read": { "type": "NodePort" } } }),
+        json!({ "services": {}, "replicaGroups": [group] }),
+        json!({ "networkPolicy": { "enabled": false, "clientsFrom": sources } }),
+    ] {
+        let text = errors(refused.clone());
+        assert!(text.contains("must list its sources"), "{refused}: {text}");
+    }
+    let ranges = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.1.0.0/16"] });
+    for accepted in [
+        json!({ "tls": { "client": "Mutual" } }),
+        json!({ "etcd": { "auth": { "rootPasswordSecret": { "name": "root" } } } }),
+        json!({ "services": { "readWrite": ranges } }),
+        json!({ "services": { "readWrite": { "type": "ClusterIP" } } }),
+        json!({ "networkPolicy": { "clientsFrom": sources } }),
+    ] {
+        assert_eq!(errors(accepted.clone()), "", "{accepted}");
+    }
+}

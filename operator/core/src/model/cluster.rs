@@ -284,10 +284,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         relay: cluster.relay.as_ref().map(|relay| RelayFacts {
             routing: relay.routing,
             has_member_ports: relay.has_member_ports,
-            restricts_clients: cluster
-                .network_policy
-                .as_ref()
-                .is_some_and(|policy| !policy.clients_from.is_empty()),
+            restricts_clients: !cluster.client_sources().is_empty(),
             ..RelayFacts::default()
         }),
         balance: BalanceFacts::default(),

@@ -1,9 +1,8 @@
-//! The Service through which other sites reach the feed, and what it needs in other objects.
+//! The Service through which other sites reach the feed.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
-use k8s_openapi::api::networking::v1::{IPBlock, NetworkPolicyPeer};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use standby_api::site::{Feed, feed_service_name};
+use standby_api::site::feed_service_name;
 
 use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
@@ -39,16 +38,4 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
         }),
         status: None,
     })
-}
-
-/// The sources that the `NetworkPolicy` admits as other sites. `None` admits all.
-pub(super) fn admitted(feed: &Feed) -> Option<Vec<NetworkPolicyPeer>> {
-    let peer = |cidr: &String| NetworkPolicyPeer {
-        ip_block: Some(IPBlock {
-            cidr: cidr.clone(),
-            except: None,
-        }),
-        ..NetworkPolicyPeer::default()
-    };
-    (!feed.from.is_empty()).then(|| feed.from.iter().map(peer).collect())
 }

@@ -3,22 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::networking::v1::{
-    NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
+    IPBlock, NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
     NetworkPolicyPort, NetworkPolicySpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
-use super::{feed, limits, meta, service};
+use super::{limits, meta, service};
 use crate::spec::validate::ValidatedCluster;
 
-/// Builds the policy, unless the spec disables it. By default clients may connect from anywhere,
-/// because mutual TLS already authenticates them. A group that never takes over has its own policy.
+/// Builds the policy, unless the spec disables it. A group that never takes over has its own policy.
 #[must_use]
 pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let options = cluster.network_policy.as_ref()?;
-    let sources = &options.clients_from;
+    let sources = cluster.client_sources();
     let candidates = pods(meta::selector_labels(&cluster.name));
     let nodes = if cluster.serves_feed() {
         pods([(names::LABEL_CLUSTER.to_owned(), cluster.name.clone())].into())
@@ -53,7 +52,10 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
         cluster
             .serves_feed()
             .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
-        open_feed.map(|open| allow([limits::PORT_FEED], feed::admitted(open))),
+        open_feed.map(|open| {
+            let sites = open.from.iter().map(|cidr| addresses(cidr));
+            allow([limits::PORT_FEED], (!open.from.is_empty()).then(|| sites.collect()))
+        }),
     ];
     // Any egress rule denies all other egress, which a sidecar may need.
     let egress = options.egress.then(|| egress(cluster));
@@ -74,7 +76,7 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
 /// clients as the nodes, so the relay is no way around the cluster's policy.
 pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec> {
     let options = cluster.network_policy.as_ref()?;
-    let sources = &options.clients_from;
+    let sources = cluster.client_sources();
     let clients = (!sources.is_empty()).then(|| sources.iter().map(source).collect());
     let egress = options.egress.then(|| {
         // In a replica cluster, these are its own nodes.
@@ -215,7 +217,20 @@ pub(super) fn operator(cluster: &ValidatedCluster) -> NetworkPolicyPeer {
     }
 }
 
+fn addresses(cidr: &str) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        ip_block: Some(IPBlock {
+            cidr: cidr.to_owned(),
+            except: None,
+        }),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
 fn source(source: &NetworkSource) -> NetworkPolicyPeer {
+    if let Some(cidr) = &source.cidr {
+        return addresses(cidr);
+    }
     let non_empty =
         |labels: &BTreeMap<String, String>| (!labels.is_empty()).then(|| matching(labels.clone()));
     NetworkPolicyPeer {

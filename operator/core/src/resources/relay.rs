@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::{
     DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, ConfigMap, ConfigMapVolumeSource, NodeAffinity, NodeSelector,
+    Affinity, ConfigMap, ConfigMapVolumeSource, Container, NodeAffinity, NodeSelector,
     NodeSelectorRequirement, NodeSelectorTerm, PodSecurityContext, PodSpec, PodTemplateSpec,
     ResourceRequirements, Service, ServicePort, Toleration, Volume,
 };
@@ -136,6 +136,22 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
     })
 }
 
+/// Leaves the `running` relays their former default requests until their image changes, so that the
+/// changed default alone replaces no pod.
+pub fn keep_default_requests(wanted: &mut DaemonSet, mut running: DaemonSet) {
+    fn container(daemon_set: &mut DaemonSet) -> Option<&mut Container> {
+        let pod = daemon_set.spec.as_mut()?.template.spec.as_mut()?;
+        pod.containers.first_mut()
+    }
+    if let Some((new, old)) = container(wanted).zip(container(&mut running))
+        && new.image == old.image
+        && new.resources == Some(requesting(limits::RELAY_REQUESTS))
+        && old.resources == Some(requesting(limits::RELAY_REQUESTS_OF_0_9))
+    {
+        new.resources = old.resources.take();
+    }
+}
+
 /// Replaces the relays' default toleration of every taint with the nodes' tolerations that name a
 /// key. Some policies, such as that of AKS Automatic, refuse the default. Returns `None` if the user
 /// has chosen the relays' tolerations.
@@ -222,15 +238,17 @@ fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
     spec.merge_from(relay.overlay.clone());
     pod::select_architecture(cluster, &mut spec);
     // Merged with the user's resources, a default request could exceed a limit.
-    spec.containers[0].resources.get_or_insert_with(|| {
-        let requests =
-            limits::RELAY_REQUESTS.map(|(name, amount)| (name.into(), Quantity(amount.into())));
-        ResourceRequirements {
-            requests: Some(requests.into()),
-            ..ResourceRequirements::default()
-        }
-    });
+    let resources = &mut spec.containers[0].resources;
+    resources.get_or_insert_with(|| requesting(limits::RELAY_REQUESTS));
     spec
+}
+
+fn requesting(amounts: [(&str, &str); 2]) -> ResourceRequirements {
+    let requests = amounts.map(|(name, amount)| (name.into(), Quantity(amount.into())));
+    ResourceRequirements {
+        requests: Some(requests.into()),
+        ..ResourceRequirements::default()
+    }
 }
 
 fn avoid_fargate() -> Affinity {

@@ -60,6 +60,8 @@ impl ValidatedCluster {
     pub(crate) fn with_pod_spec(&self, healthy: &HealthyPodSpec) -> Option<Self> {
         let mut fields = healthy.spec.as_object()?.clone();
         fields.insert("interface".into(), json!(self.interface));
+        // The record omits empty fields, and absent resources would get the API's default.
+        fields.entry("resources").or_insert_with(|| json!({}));
         // Validation compares the quota with this size. The real one may have been lowered since.
         fields.insert("storage".into(), json!({"size": Quantity("1Pi".into())}));
         let spec = serde_json::from_value(fields.into()).ok()?;

@@ -90,8 +90,8 @@ pub(super) fn validate(
     relay.routing = match (given.mode, given.fallback) {
         (Some(RelayMode::Sidecar), _) => Routing::Primary,
         (_, Some(RelayFallback::PreferSameNode)) => Routing::PreferSameNode,
-        (_, Some(RelayFallback::Direct)) => Routing::LocalOrDirect,
-        _ => Routing::Local,
+        (_, Some(RelayFallback::Disabled)) => Routing::Local,
+        _ => Routing::LocalOrDirect,
     };
     if relay.routing == Routing::Primary && spec.tls.client == Client::Disabled {
         let problem = "cannot be Sidecar with spec.tls.client: Disabled, because an injected sidecar \

@@ -1,9 +1,10 @@
-//! Validates the type and metadata of the Services.
+//! Validates the Services, and decides which clients may reach them.
 
-use standby_api::v1alpha1::{Interface, ServiceTemplate, StandbyClusterSpec};
+use standby_api::v1alpha1::{Client, Interface, NetworkSource, ServiceTemplate, StandbyClusterSpec};
 
 use super::invalid::{Invalid, check_reserved};
 use super::sites::is_cidr;
+use super::validated::ValidatedCluster;
 
 /// The settings of each Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +19,43 @@ pub struct Services {
     pub high_availability: ServiceTemplate,
 }
 
+impl ValidatedCluster {
+    /// The sources that the `NetworkPolicy` admits as clients. An empty list admits all, which is
+    /// the default only where clients must authenticate.
+    #[must_use]
+    pub fn client_sources(&self) -> Vec<NetworkSource> {
+        let Some(policy) = &self.network_policy else {
+            return Vec::new();
+        };
+        // During an update, some pods still serve by the settings of an earlier spec.
+        let earlier = [&self.history.last_healthy, &self.history.previous];
+        let mut specs = earlier.into_iter().flatten().map(Box::as_ref).chain([self]);
+        if !policy.clients_from.is_empty() || specs.all(Self::authenticates_clients) {
+            return policy.clients_from.clone();
+        }
+        let services = &self.services;
+        let templates = [
+            &services.read_write,
+            &services.read_only,
+            &services.read,
+            &services.high_availability,
+        ];
+        let ranges = templates
+            .into_iter()
+            .flat_map(|template| &template.load_balancer_source_ranges);
+        let outside = ranges.map(|range| NetworkSource {
+            cidr: Some(range.clone()),
+            ..NetworkSource::default()
+        });
+        let own_namespace = NetworkSource::default();
+        [own_namespace].into_iter().chain(outside).collect()
+    }
+
+    fn authenticates_clients(&self) -> bool {
+        self.client_tls == Client::Mutual || self.interface_options.root_password.is_some()
+    }
+}
+
 pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Services {
     let given = &spec.services;
     if given.high_availability.is_some() && spec.interface.profile().forwarding_port.is_none() {
@@ -27,16 +65,14 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
             given: spec.interface,
         });
     }
+    let sources = spec.network_policy.clients_from.iter();
+    let blocks = sources.filter_map(|source| source.cidr.as_ref());
+    check_cidrs(errors, "spec.networkPolicy.clientsFrom[].cidr", blocks);
     let mut check = |name: &str, labels_field, given: Option<&ServiceTemplate>| {
         let template = given.cloned().unwrap_or_default();
         check_reserved(errors, labels_field, &template.labels);
-        let ranges = template.load_balancer_source_ranges.iter();
-        errors.extend(ranges.filter(|range| !is_cidr(range)).map(|range| {
-            Invalid::field(
-                format!("spec.services.{name}.loadBalancerSourceRanges"),
-                format!("must hold CIDR blocks, such as 10.1.0.0/16, was {range:?}"),
-            )
-        }));
+        let field = format!("spec.services.{name}.loadBalancerSourceRanges");
+        check_cidrs(errors, &field, template.load_balancer_source_ranges.iter());
         template
     };
     Services {
@@ -57,4 +93,11 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
             given.high_availability.as_ref(),
         ),
     }
+}
+
+fn check_cidrs<'a>(errors: &mut Vec<Invalid>, field: &str, blocks: impl Iterator<Item = &'a String>) {
+    errors.extend(blocks.filter(|block| !is_cidr(block)).map(|block| {
+        let problem = format!("must hold CIDR blocks, such as 10.1.0.0/16, was {block:?}");
+        Invalid::field(field, problem)
+    }));
 }

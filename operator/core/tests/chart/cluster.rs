@@ -8,7 +8,6 @@ use super::{helm, printed};
 use crate::support::assert_snapshot;
 
 const CHART: &str = "../standby-cluster";
-const CLIENTS: &str = "spec.networkPolicy.clientsFrom[0].podLabels.app=shop";
 
 fn template(chart: &str, values: &str) -> std::process::Output {
     let values = format!("--set={values}");
@@ -65,14 +64,14 @@ fn values_override_the_production_defaults() {
     assert!(own["relay"].is_null());
     assert_eq!(
         own["storage"],
-        json!({"size": "2Gi", "deletionPolicy": "Retain"})
+        json!({"size": "2Gi", "maxSize": "10Gi", "deletionPolicy": "Retain"})
     );
     assert_eq!(own["etcd"], json!({"autoCompactionRevisions": 1000}));
     assert_eq!(spec("spec.storage.size=7.5Gi")["etcd"]["quota"], "3072Mi");
     assert_eq!(spec("spec.etcd.quota=1Gi")["etcd"]["quota"], "1Gi");
     assert!(spec("spec.interface=Zeo")["etcd"].is_null());
     assert_eq!(
-        spec(&format!("preset=plaintext,{CLIENTS}"))["tls"],
+        spec("preset=plaintext")["tls"],
         json!({"client": "Disabled"})
     );
 }
@@ -185,7 +184,14 @@ fn wrong_values_are_refused_by_name() {
             "spec.tls.serverSecret",
         ),
         ("preset=kamaji,kamaji.caSecret=db-ca", "kamaji.caSecret"),
-        ("preset=plaintext", "spec.networkPolicy.clientsFrom"),
+        (
+            "preset=plaintext,spec.networkPolicy.enabled=false",
+            "spec.networkPolicy.enabled",
+        ),
+        (
+            "spec.resources.requests.memory=4Gi,spec.resources.limits.memory=2Gi",
+            "spec.resources.requests.memory (4Gi)",
+        ),
         ("preset=plaintext,spec.tls.client=Mutual", "spec.tls.client"),
     ] {
         let output = template(CHART, values);
@@ -204,4 +210,60 @@ fn the_relays_take_their_own_resources() {
         spec("spec.relay.resources.requests.cpu=250m")["relay"],
         json!({ "fallback": "Direct", "resources": { "requests": { "cpu": "250m" } } })
     );
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn one_changed_amount_takes_the_other_along() {
+    for (value, name, request, limit) in [
+        ("limits.memory=512Mi", "memory", "512Mi", "512Mi"),
+        ("limits.memory=1G", "memory", "1G", "1G"),
+        ("requests.memory=2Gi", "memory", "2Gi", "2Gi"),
+        ("requests.memory=512Mi", "memory", "512Mi", "1Gi"),
+        ("limits.memory=4Gi", "memory", "1Gi", "4Gi"),
+        ("limits.cpu=200m", "cpu", "200m", "200m"),
+    ] {
+        let resources = &spec(&format!("spec.resources.{value}"))["resources"];
+        let amounts = ["requests", "limits"].map(|bound| &resources[bound][name]);
+        assert_eq!(amounts, [request, limit], "{value}");
+    }
+    assert_eq!(spec("spec.resources=false")["resources"], json!({}));
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn volumes_grow_unless_the_values_bound_them() {
+    for (values, max_size) in [
+        ("name=", "100Gi"),
+        ("spec.storage.size=1500M", "7Gi"),
+        ("spec.storage.size=1Ti", "5120Gi"),
+        ("spec.storage.maxSize=20Gi", "20Gi"),
+    ] {
+        assert_eq!(spec(values)["storage"]["maxSize"], max_size, "{values}");
+    }
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn zeo_is_packed_but_loses_no_object_unasked() {
+    let weekly = "0 3 * * 6";
+    for (value, pack) in [
+        (
+            "name=",
+            json!({"schedule": weekly, "garbageCollection": false}),
+        ),
+        (
+            "spec.zeo.pack.garbageCollection=true",
+            json!({"schedule": weekly, "garbageCollection": true}),
+        ),
+        (
+            "spec.zeo.pack.schedule=@daily",
+            json!({"schedule": "@daily"}),
+        ),
+        ("packSchedule=", Value::Null),
+    ] {
+        let zeo = &spec(&format!("spec.interface=Zeo,{value}"))["zeo"];
+        assert_eq!(zeo["pack"], pack, "{value}");
+    }
+    assert!(spec("name=")["zeo"].is_null());
 }

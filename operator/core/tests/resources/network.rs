@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 use standby_operator_core::resources::network_policy::network_policy;
+use standby_operator_core::resources::relay;
 use standby_operator_core::resources::service::{Access, service};
+use standby_operator_core::spec::relay::Routing;
+use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::objects::{assert_refused, valid_with};
 
@@ -98,4 +101,68 @@ fn egress_admits_the_other_site_and_dns() {
     assert_eq!(ports(&policy["egress"][1]), expected);
     let dns = ["53/TCP", "53/UDP", "5353/TCP", "5353/UDP"];
     assert_eq!(ports(&policy["egress"][2]), dns);
+}
+
+/// The sources that the nodes' and the relays' client ports admit, or `null` for all.
+fn client_sources(cluster: &ValidatedCluster) -> [Value; 2] {
+    [network_policy(cluster), relay::policy(cluster)]
+        .map(|policy| json!(policy)["spec"]["ingress"][0]["from"].clone())
+}
+
+fn zeo_with(tls: &str, services: &Value) -> ValidatedCluster {
+    valid_with(
+        &json!({ "interface": "Zeo", "relay": {}, "tls": { "client": tls }, "services": services }),
+    )
+}
+
+#[test]
+fn without_credentials_only_the_own_namespace_and_listed_ranges_connect() {
+    let own_namespace = json!({ "podSelector": {} });
+    for tls in ["Disabled", "ServerOnly"] {
+        for sources in client_sources(&zeo_with(tls, &json!({}))) {
+            assert_eq!(sources, json!([own_namespace]), "{tls}");
+        }
+    }
+    let balancer = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.1.0.0/16"] });
+    let [sources, _] = client_sources(&zeo_with("Disabled", &json!({ "readWrite": balancer })));
+    let range = json!({ "ipBlock": { "cidr": "10.1.0.0/16" } });
+    assert_eq!(sources, json!([own_namespace, range]));
+}
+
+#[test]
+fn with_credentials_clients_connect_from_anywhere() {
+    let auth = json!({ "auth": { "rootPasswordSecret": { "name": "root" } } });
+    let with_password = json!({ "relay": {}, "tls": { "client": "ServerOnly" }, "etcd": auth });
+    for cluster in [zeo_with("Mutual", &json!({})), valid_with(&with_password)] {
+        assert_eq!(client_sources(&cluster), [Value::Null, Value::Null]);
+    }
+}
+
+#[test]
+fn the_policy_opens_only_once_no_pod_serves_without_credentials() {
+    let plaintext = zeo_with("Disabled", &json!({}));
+    let mut on_trial = zeo_with("Mutual", &json!({}));
+    let mut rolling = on_trial.clone();
+    on_trial.history.last_healthy = Some(Box::new(plaintext.clone()));
+    rolling.history.previous = Some(Box::new(plaintext.clone()));
+    for cluster in [on_trial, rolling] {
+        assert_eq!(client_sources(&cluster), client_sources(&plaintext));
+    }
+}
+
+#[test]
+fn a_source_may_be_a_cidr_block() {
+    let listing = |cidr| json!({ "networkPolicy": { "clientsFrom": [{ "cidr": cidr }] } });
+    let first = &policy(&listing("10.1.0.0/16"))["ingress"][0]["from"][0];
+    assert_eq!(*first, json!({ "ipBlock": { "cidr": "10.1.0.0/16" } }));
+    assert_refused(&listing("10.1.0.0"), "clientsFrom[].cidr must hold CIDR");
+}
+
+#[test]
+fn an_empty_relay_falls_back_to_a_node_and_requests_cpu() {
+    let cluster = valid_with(&json!({ "relay": {} }));
+    let routing = cluster.relay.as_ref().map(|relay| relay.routing);
+    assert_eq!(routing, Some(Routing::LocalOrDirect));
+    let pod = &json!(relay::daemon_set(&cluster))["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["resources"]["requests"]["cpu"], "100m");
 }

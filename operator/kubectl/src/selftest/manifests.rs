@@ -142,13 +142,12 @@ pub(super) fn cluster(
         spec["interface"] = json!(args.interface.unwrap_or_default());
         spec["networkPolicy"] = json!({"egress": true});
         let relay = json!({"name": "relay", "resources": constraints.fit(SMALL)});
-        spec["relay"] =
-            json!({"fallback": "Direct", "podTemplate": {"spec": {"containers": [relay]}}});
-        // The operator adapts its default requests to a `LimitRange`, but adds no limits.
+        spec["relay"] = json!({"podTemplate": {"spec": {"containers": [relay]}}});
+        // With empty resources, the operator adapts its small default requests to a `LimitRange`, but
+        // adds no limits.
         let resources = constraints.fit(NODE);
-        if !resources["limits"].is_null() {
-            spec["resources"] = resources;
-        }
+        let needs_limits = !resources["limits"].is_null();
+        spec["resources"] = if needs_limits { resources } else { json!({}) };
     }
     if let Some(class) = &args.storage_class {
         spec["storage"]["storageClassName"] = json!(class);

@@ -243,10 +243,7 @@ pub(super) async fn fallback(scratch: &Scratch<'_>, clients: &mut Vec<Client>) -
     let settings = relay_settings(scratch)?;
     clients.retain(|client| !client.has_sidecar);
     if settings.mode != Some(RelayMode::Sidecar) {
-        if settings
-            .fallback
-            .is_none_or(|fallback| fallback == RelayFallback::Disabled)
-        {
+        if settings.fallback == Some(RelayFallback::Disabled) {
             return Ok(Finding::warning(
                 "clients on a host without a relay cannot connect",
                 "set relay.fallback: Direct",
@@ -255,7 +252,7 @@ pub(super) async fn fallback(scratch: &Scratch<'_>, clients: &mut Vec<Client>) -
         let mut hosts = clients::hosts(clients.iter());
         hosts.truncate(if target(scratch).is_zeo { 1 } else { 3 });
         remove_relays(scratch, &hosts).await?;
-        if settings.fallback == Some(RelayFallback::Direct) {
+        if settings.fallback != Some(RelayFallback::PreferSameNode) {
             let slices = slices(scratch).await?;
             let endpoints = || slices.iter().flat_map(|slice| items(&slice["endpoints"]));
             hosts.retain(|host| endpoints().any(|endpoint| endpoint["nodeName"] == **host));

@@ -8,7 +8,6 @@ use kube::api::{Api, DeleteParams};
 use standby_api::addresses;
 use standby_operator_core::resources::endpoint_slice::{Family, relay_slice_names};
 use standby_operator_core::resources::relay;
-use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::relay::Routing;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
@@ -60,18 +59,14 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         let policy_name = relay::private_name(&cluster.name);
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
-    // Relays are built from the last healthy spec. If an earlier release has already given them
-    // the newest image, they keep it.
-    let specified = cluster.as_specified();
-    let has_newest_image = running.is_some()
-        && specified.image != cluster.at(Revision::LastHealthy).image
-        && relay_image(context, cluster, &name).await?.as_ref() == Some(&specified.image);
-    let settings = if has_newest_image {
-        &specified
-    } else {
-        cluster
-    };
-    if let Some(daemon_set) = relay::daemon_set(settings) {
+    if let Some(mut daemon_set) = relay::daemon_set(cluster) {
+        if running.is_some() {
+            let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
+            let what = format!("read DaemonSet {name}");
+            if let Some(found) = call_api(BACKGROUND, what, api.find(&name)).await? {
+                relay::keep_default_requests(&mut daemon_set, found);
+            }
+        }
         Box::pin(apply_daemon_set(context, cluster, daemon_set)).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;
@@ -120,18 +115,6 @@ async fn apply_daemon_set(
     apply_own(context, cluster, &restricted).await?;
     info!(%refusal, "the relays are accepted only with the nodes' tolerations");
     Ok(())
-}
-
-async fn relay_image(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<Option<String>, StepError> {
-    let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read DaemonSet {name}");
-    let found = call_api(BACKGROUND, what, api.find(name)).await?;
-    let pod = found.and_then(|daemon_set| daemon_set.spec?.template.spec);
-    Ok(pod.and_then(|pod| pod.containers.into_iter().next()?.image))
 }
 
 /// Deletes the `DaemonSet` in the foreground, so that it exists until its last pod is gone.

@@ -100,18 +100,24 @@ async fn an_older_role_is_named_and_nothing_is_written() {
 }
 
 #[tokio::test]
-async fn relays_keep_the_last_healthy_image_unless_they_already_have_the_newest() {
+async fn relays_get_a_new_default_request_only_with_a_new_image() {
+    let (context, store) = storing_context(&[]);
     let with_image = |image: &str| ValidatedCluster {
         image: image.into(),
         ..with_relay()
     };
+    let path = "/spec/template/spec/containers/0/resources/requests/cpu";
+    relay(&context, &with_image("old")).await.unwrap();
+    {
+        let mut objects = store.lock();
+        let daemon_set = objects.get_mut("daemonsets/db-relay").unwrap();
+        *daemon_set.pointer_mut(path).unwrap() = "10m".into();
+    }
     let mut on_trial = with_image("new");
     on_trial.history.last_healthy = Some(Box::new(with_image("old")));
-    for running in ["old", "new"] {
-        let (context, store) = storing_context(&[]);
-        relay(&context, &with_image(running)).await.unwrap();
-        relay(&context, &on_trial).await.unwrap();
-        let pod = store.lock()["daemonsets/db-relay"]["spec"]["template"].clone();
-        assert_eq!(pod["spec"]["containers"][0]["image"], running);
+    for (cluster, cpu) in [(on_trial, "10m"), (with_image("new"), "100m")] {
+        relay(&context, &cluster).await.unwrap();
+        let daemon_set = store.lock()["daemonsets/db-relay"].clone();
+        assert_eq!(daemon_set.pointer(path).unwrap(), cpu);
     }
 }
