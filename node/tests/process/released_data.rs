@@ -19,17 +19,22 @@ use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
 struct Fixture {
-    name: &'static str,
+    name: String,
     interface: Interface,
     node: &'static str,
 }
 
 impl Fixture {
-    fn new(name: &'static str, interface: Interface) -> Self {
+    fn new(name: &str) -> Self {
+        let (interface, node) = match name.split_once('/') {
+            Some((_, "zeo")) => (Interface::Zeo, STANDALONE),
+            Some((_, "migrated")) => (Interface::Etcd, FOLLOWER),
+            _ => (Interface::Etcd, STANDALONE),
+        };
         Self {
-            name,
+            name: name.to_owned(),
             interface,
-            node: STANDALONE,
+            node,
         }
     }
 
@@ -148,186 +153,63 @@ impl Fixture {
     }
 }
 
+/// One test for each fixture of each release. The kinds are those that the example writes.
+macro_rules! fixtures {
+    ($($release:ident: $($kind:ident)+;)+) => {$(
+        mod $release {$(
+            #[tokio::test]
+            async fn $kind() -> anyhow::Result<()> {
+                let commit = stringify!($release).trim_start_matches("whole_");
+                super::check(commit, stringify!($kind)).await
+            }
+        )+}
+    )+};
+}
+
+fixtures! {
+    whole_8fe2bd9: etcd zeo;
+    whole_a22bd781: etcd zeo migrated;
+    whole_e34420d0: etcd zeo migrated;
+    whole_97086183: etcd zeo migrated;
+    whole_29cbea08: etcd zeo migrated;
+    whole_ee839989: etcd zeo migrated;
+    whole_8d1a5671: etcd zeo migrated;
+    whole_93012826: etcd zeo migrated;
+    whole_322b914f: etcd zeo migrated tables;
+}
+
+async fn check(commit: &str, kind: &str) -> Result<()> {
+    let fixture = Fixture::new(&format!("{commit}/{kind}"));
+    match kind {
+        "zeo" => fixture.check_volume_and_archive().await.map(drop),
+        "tables" => fixture.check_volume().await.map(drop),
+        _ => fixture.check_with_users().await,
+    }
+}
+
 #[tokio::test]
 async fn the_data_directory_of_14e06c0_opens_whole_and_accepts_writes() -> Result<()> {
-    let fixture = Fixture::new("14e06c0", Interface::Etcd);
-    fixture.check_volume().await.map(drop)
+    Fixture::new("14e06c0").check_volume().await.map(drop)
 }
 
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_8fe2bd9_are_whole_with_their_users() -> Result<()> {
-    Fixture::new("8fe2bd9/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_8fe2bd9_are_whole() -> Result<()> {
-    let fixture = Fixture::new("8fe2bd9/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_a22bd781_are_whole_with_hints_and_users() -> Result<()> {
-    let fixture = Fixture::new("a22bd781/etcd", Interface::Etcd);
-    let volume = fixture.unpack("data.tar.gz")?;
-    assert!(volume.path().join("engine/1/hints").read_dir()?.count() > 0);
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_a22bd781_are_whole() -> Result<()> {
-    let fixture = Fixture::new("a22bd781/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_a22bd781_are_whole_at_format_level_3() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("a22bd781/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_e34420d0_are_whole_with_segments() -> Result<()> {
-    let fixture = Fixture::new("e34420d0/etcd", Interface::Etcd);
-    let volume = fixture.unpack("data.tar.gz")?;
-    assert!(FjallEngine::has_segments(&volume.path().join("engine")));
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_e34420d0_are_whole() -> Result<()> {
-    let fixture = Fixture::new("e34420d0/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_e34420d0_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("e34420d0/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_97086183_are_whole() -> Result<()> {
-    Fixture::new("97086183/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_97086183_are_whole() -> Result<()> {
-    let fixture = Fixture::new("97086183/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_97086183_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("97086183/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_29cbea08_are_whole() -> Result<()> {
-    Fixture::new("29cbea08/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_29cbea08_are_whole() -> Result<()> {
-    let fixture = Fixture::new("29cbea08/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_29cbea08_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("29cbea08/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_ee839989_are_whole() -> Result<()> {
-    Fixture::new("ee839989/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_ee839989_are_whole() -> Result<()> {
-    let fixture = Fixture::new("ee839989/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_ee839989_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("ee839989/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_8d1a5671_are_whole() -> Result<()> {
-    Fixture::new("8d1a5671/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_8d1a5671_are_whole() -> Result<()> {
-    let fixture = Fixture::new("8d1a5671/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_8d1a5671_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("8d1a5671/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
-}
-
-#[tokio::test]
-async fn the_etcd_volume_and_archive_of_93012826_are_whole() -> Result<()> {
-    Fixture::new("93012826/etcd", Interface::Etcd)
-        .check_with_users()
-        .await
-}
-
-#[tokio::test]
-async fn the_zeo_volume_and_archive_of_93012826_are_whole() -> Result<()> {
-    let fixture = Fixture::new("93012826/zeo", Interface::Zeo);
-    fixture.check_volume_and_archive().await.map(drop)
-}
-
-#[tokio::test]
-async fn the_migrated_volume_and_archive_of_93012826_are_whole() -> Result<()> {
-    let fixture = Fixture {
-        node: FOLLOWER,
-        ..Fixture::new("93012826/migrated", Interface::Etcd)
-    };
-    fixture.check_with_users().await
+#[test]
+fn the_fixtures_cover_every_layout_of_etcd() -> Result<()> {
+    let volume = |name| Fixture::new(name).unpack("data.tar.gz");
+    let hints = volume("a22bd781/etcd")?;
+    assert!(hints.path().join("engine/1/hints").read_dir()?.count() > 0);
+    for (name, has_segments) in [("e34420d0/etcd", true), ("322b914f/tables", false)] {
+        let volume = volume(name)?;
+        let found = FjallEngine::has_segments(&volume.path().join("engine"));
+        assert_eq!(found, has_segments, "{name}");
+    }
+    Ok(())
 }
 
 /// A build ignores a sync mark that it cannot read, so only a loss shows that it reads this one.
 #[test]
 fn the_sync_mark_of_97086183_reveals_a_lost_newest_segment() -> Result<()> {
     for has_mark in [true, false] {
-        let volume = Fixture::new("97086183/etcd", Interface::Etcd).unpack("data.tar.gz")?;
+        let volume = Fixture::new("97086183/etcd").unpack("data.tar.gz")?;
         let log = volume.path().join("log");
         let files: Vec<_> = log.read_dir()?.collect::<Result<_, _>>()?;
         let paths = files.iter().map(DirEntry::path);

@@ -23,6 +23,9 @@ pub const STANDALONE: &str = "standalone";
 /// The name of the node that followed another etcd, which only a cluster's node can do.
 pub const FOLLOWER: &str = "node-0";
 
+/// The flag with which etcd keeps its data in tables.
+pub const LEVEL_1: &str = "--format-level=1";
+
 /// A process that is killed with SIGKILL when dropped.
 pub struct Process(Child);
 
@@ -96,7 +99,7 @@ impl Build<'_> {
     }
 }
 
-/// A standalone node with a feed, and so at format level 2 or above.
+/// A standalone node. Unless it is at [`LEVEL_1`], it has a feed, and so format level 2 or above.
 pub struct Node {
     pub process: Process,
     interface: Interface,
@@ -115,7 +118,8 @@ impl Node {
         let process = Command::new(build.binary)
             .args(["--standalone", interface.flag(), "--log-level=warn"])
             .args(["--name", build.node])
-            .args(["--client-listen", &address, "--feed-listen", &feed])
+            .args(["--client-listen", &address])
+            .args((!flags.contains(&LEVEL_1)).then(|| format!("--feed-listen={feed}")))
             .args((interface == Interface::Etcd).then_some("--auto-compaction-retention-ms=0"))
             .args(["--log-segment-bytes=4194304", "--data-dir"])
             .arg(data_dir)
