@@ -3,12 +3,16 @@
 use std::process::ExitCode;
 
 use clap::Parser;
+use rustix::fs::Mode;
+use rustix::process::umask;
 use standby_kubectl::cli::Arguments;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     resolve_without_modules();
+    // An export holds all data, which other users of this host must not read.
+    umask(umask(Mode::RWXO) | Mode::RWXO);
     ExitCode::from(standby_kubectl::run(Arguments::parse()).await)
 }
 

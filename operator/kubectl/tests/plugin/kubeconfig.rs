@@ -182,3 +182,16 @@ async fn a_renewal_does_not_follow_the_context_to_another_server() {
     dev.change("new", "db-2");
     workstation.line("errors", "expired").await;
 }
+
+/// The umask that restricts an export shows in the file of the kubectl that inherits it.
+#[tokio::test]
+async fn new_files_give_nothing_to_others() {
+    let api = Api::start("token", "db-1").await;
+    let workstation = Workstation::new();
+    let user = json!({"token": "token"});
+    workstation.write("config", &kubeconfig("dev", [&api, &api], &user));
+    let _plugin = workstation.connect();
+    workstation.line("forwards", "pod/db-1").await;
+    let saved = workstation.path("forwards").metadata().expect("a file");
+    assert_eq!(saved.permissions().mode() & 0o007, 0);
+}
