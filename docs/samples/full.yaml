@@ -174,7 +174,7 @@ spec:
   #   serviceAnnotations: {example.org/internal: "true"}
   #   from: [10.1.0.0/16]
   #   sites:
-  #     - {name: west, mayTakeOver: false}
+  #     - {name: west, mayTakeOver: true}
   # Creates a replica cluster; `kubectl standby site-manifest` prints it. Default: a home site.
   # replicaOf:
   #   site: east
