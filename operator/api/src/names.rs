@@ -44,6 +44,9 @@ pub const ANNOTATION_STORAGE_CLASS: &str = "standby.dev/storage-class";
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
 /// Pod annotation: the volume whose node affinity the pod carries.
 pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
+/// Pod and PVC annotation: the number of hosts that appeared able to run the node when the object
+/// was created. It is set only under `spread.hosts: Required`.
+pub const ANNOTATION_ELIGIBLE_HOSTS: &str = "standby.dev/eligible-hosts";
 /// Pod annotation: the pod had no owner, as after a restore, and the operator adopted it.
 pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).

@@ -48,8 +48,8 @@ pub struct Placement {
 #[serde(rename_all = "camelCase")]
 pub struct Spread {
     /// Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an
-    /// autoscaler add one. Required: pods share a host only if no other is eligible. Preferred:
-    /// best effort.
+    /// autoscaler add one. Required: pods share a host only if no other can take them, and move
+    /// apart once one can. Preferred: best effort.
     #[serde(default = "required")]
     pub hosts: SpreadPolicy,
     /// Spread across zones (the topology.kubernetes.io/zone label). Exclusive: a pod stays pending
@@ -62,7 +62,7 @@ pub struct Spread {
 /// How strictly pods are spread across one topology level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum SpreadPolicy {
-    /// A pod stays pending rather than skew the spread.
+    /// The scheduler does not skew the spread.
     Required,
     /// Best effort.
     Preferred,

@@ -14,6 +14,8 @@ const REMOVAL_TAINTS: [&str; 4] = [
 ];
 /// The label of the hosts that Karpenter manages.
 const LABEL_NODE_POOL: &str = "karpenter.sh/nodepool";
+/// How the provider IDs begin that distributions set without any cloud.
+const LOCAL_PROVIDERS: [&str; 3] = ["kind://", "k3s://", "rke2://"];
 /// The host label that names its zone.
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
@@ -58,6 +60,17 @@ pub fn is_expiring(host: &Node) -> bool {
 #[must_use]
 pub fn skips_drain(host: &Node, tolerations: &[Toleration]) -> bool {
     host.labels().contains_key(LABEL_NODE_POOL) && tolerates_karpenter(tolerations)
+}
+
+/// Whether a host is a cloud provider's. No host shows that cluster-autoscaler manages it, but it and
+/// Karpenter find a machine by its provider ID.
+#[must_use]
+pub fn is_in_cloud(host: &Node) -> bool {
+    let id = host
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.provider_id.as_ref());
+    id.is_some_and(|id| !LOCAL_PROVIDERS.iter().any(|local| id.starts_with(local)))
 }
 
 /// Whether the kubelet reports the host as ready.

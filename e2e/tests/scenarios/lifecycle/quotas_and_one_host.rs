@@ -1,13 +1,15 @@
 //! The conditions name a `ResourceQuota` that refuses Services or pods, and clear once it is gone.
-//! With only one schedulable host, a cluster is Ready but not Safe.
+//! With only one schedulable host, a cluster is Ready but not Safe. Its copies move apart once the other
+//! hosts are schedulable.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use standby_api::reasons::ConditionReason;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Result, ensure};
-use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT};
+use standby_e2e::limits::{CLUSTER_READY_TIMEOUT, FAILOVER_TIMEOUT, POD_REPLACED_TIMEOUT};
 use standby_e2e::load::records::Records;
 
 use crate::runner::TestEnv;
@@ -36,7 +38,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
     db.wait_for_condition("Stalled", ConditionReason::Progressing)
         .await?;
-    Records::new(100).write(&db.target().await?, 1).await?;
+    let target = db.target().await?;
+    let mut records = Records::new(100);
+    records.write(&target, 1).await?;
 
     let conditions = db.status().await?.conditions;
     let safe = conditions
@@ -48,7 +52,27 @@ pub async fn run(env: &TestEnv) -> Result<()> {
             condition.status == "False" && condition.reason == single_host
         }),
         || format!("all nodes share a host, but Safe is {safe:?}"),
-    )
+    )?;
+
+    api.kubectl(&["uncordon", &b, &c]).await?;
+    records.write_during(&target, wait_until_apart(&db)).await?;
+    for (name, target) in db.targets_of_pods().await? {
+        records.expect_copy(&name, &target).await?;
+    }
+    Ok(())
+}
+
+async fn wait_until_apart(db: &Database<'_>) -> Result<()> {
+    db.wait_for_status("a host for each node", POD_REPLACED_TIMEOUT, |status| {
+        let healthy = status.nodes.iter().filter(|node| node.healthy);
+        let hosts: BTreeSet<_> = healthy.filter_map(|node| node.host.as_ref()).collect();
+        (hosts.len() == HOSTS.len())
+            .then_some(())
+            .ok_or_else(|| format!("{:?}; next: {:?}", status.nodes, status.next))
+    })
+    .await?;
+    db.wait_for_condition("Safe", ConditionReason::CanFailOver)
+        .await
 }
 
 /// Replaces the namespace's quota, and waits until it is enforced.

@@ -357,6 +357,10 @@ pub struct Storage {
     /// that is removed from a running cluster is deleted in either case.
     #[serde(default)]
     pub deletion_policy: Deletion,
+    /// Lets the cluster hibernate although its volumes are on the local disks of cloud hosts. Set it
+    /// only if no autoscaler removes those hosts once they are idle, because the data goes with them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hibernate_on_local_disks: bool,
 }
 
 impl Storage {
@@ -368,6 +372,7 @@ impl Storage {
             max_size: None,
             storage_class_name: None,
             deletion_policy: Deletion::default(),
+            hibernate_on_local_disks: false,
         }
     }
 }

@@ -5,9 +5,24 @@ use standby_api::reasons::Phase;
 
 use super::situation::Situation;
 use crate::limits;
-use crate::model::NodeRole;
+use crate::model::{NodeRole, Observation};
 use crate::rules::Context;
 use crate::rules::site::own_nodes;
+
+/// Why the cluster keeps running unless the user insists. Only its pods keep an autoscaler from removing
+/// the hosts of local volumes.
+pub(crate) fn refusal(observation: &Observation) -> Option<String> {
+    let mut nodes = observation.nodes.iter().chain(own_nodes(observation));
+    nodes.find_map(|(name, facts)| {
+        let pvc = facts.pvc.as_ref().filter(|pvc| pvc.on_cloud_host)?;
+        let host = pvc.bound_to_host.as_ref()?;
+        Some(format!(
+            "spec.hibernated: the volume of {name} is on a local disk of cloud host {host}, and is \
+             lost if an autoscaler removes that idle host; if none can, set \
+             spec.storage.hibernateOnLocalDisks: true; the cluster keeps running"
+        ))
+    })
+}
 
 pub(super) fn assess(ctx: Context<'_>) -> Situation {
     let observation = ctx.observation;

@@ -1,7 +1,7 @@
 //! Derives a cluster's [`Situation`] from the recorded view and the nodes' reports.
 
 pub(crate) mod failover;
-mod hibernation;
+pub(crate) mod hibernation;
 mod replication;
 mod site;
 mod situation;

@@ -66,6 +66,8 @@ pub enum Action {
         node: String,
         /// The spec to build it from. The other one is used if the API server accepts only that.
         revision: Revision,
+        /// Prefer a host of its own instead of requiring one, since no such host took its predecessor.
+        may_share_host: bool,
     },
     /// Delete a pod.
     DeletePod {
@@ -262,7 +264,7 @@ impl fmt::Display for Action {
             Self::PublishEndpoint { node, address } => write!(f, "publish {node} at {address}"),
             Self::WithdrawEndpoint => f.write_str("withdraw the read-write endpoint"),
             Self::CreatePvc { node, .. } => write!(f, "create PVC {node}"),
-            Self::CreatePod { node, revision } => match revision {
+            Self::CreatePod { node, revision, .. } => match revision {
                 Revision::Desired => write!(f, "create pod {node}"),
                 Revision::LastHealthy => write!(f, "create pod {node} from the last healthy spec"),
             },

@@ -78,6 +78,8 @@ pub struct PodFacts {
     pub since: Micros,
     /// The pod's `creationTimestamp`.
     pub created_at: Option<Timestamp>,
+    /// [`PvcFacts::eligible_hosts`] at that time. `None` unless `spread.hosts` was `Required`.
+    pub hosts_at_creation: Option<usize>,
     /// Kubernetes' reason why the pod is not running yet. Empty if it runs or no reason is given.
     pub waiting_reason: String,
     /// The volume whose node affinity was copied into the pod.
@@ -121,6 +123,14 @@ impl PodFacts {
     /// Whether the scheduler has tried to place the pod and found no host.
     pub(crate) fn is_unschedulable(&self) -> bool {
         self.host.is_none() && !self.waiting_reason.is_empty()
+    }
+
+    /// Whether the pod has `spread.hosts: Required`, and some host would take it but for the spread.
+    /// The scheduler checks that after taints, selectors, resources and volumes.
+    pub(crate) fn is_pending_for_spread(&self) -> bool {
+        self.host.is_none()
+            && self.hosts_at_creation.is_some()
+            && self.waiting_reason.contains("topology spread constraints")
     }
 }
 
@@ -169,11 +179,21 @@ pub struct PvcFacts {
     pub bound_to_host: Option<String>,
     /// The state of that host, tracked even while no pod runs on it.
     pub volume_host: HostFacts,
+    /// That host is a cloud provider's, so an autoscaler could remove it once it is idle.
+    pub on_cloud_host: bool,
     /// Since when this operator has seen that Karpenter is removing that host, with the volume.
     pub host_expiring_since: Option<Micros>,
-    /// The pod is on a cordoned host, and another host appears able to run it with this volume.
-    /// This only approximates the scheduler.
+    /// Another host appears able to run the pod with this volume, or with a new one if this one is
+    /// bound to its host. This only approximates the scheduler, and is evaluated only while a pod is
+    /// on a cordoned or shared host.
     pub schedulable_elsewhere: bool,
+    /// The number of hosts that appear able to run the node, whatever its volume and the other
+    /// nodes. It is evaluated at the same times, and is zero unless `spread.hosts` is `Required`.
+    pub eligible_hosts: usize,
+    /// That number when the PVC was created, if it was recorded.
+    pub hosts_at_creation: Option<usize>,
+    /// The PVC's `creationTimestamp`.
+    pub created_at: Option<Timestamp>,
     /// The only host on which the volume can be used accepts no new pods.
     pub volume_host_cordoned: bool,
     /// The bound volume no longer exists in Kubernetes.

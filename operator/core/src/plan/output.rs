@@ -92,6 +92,9 @@ pub struct StoragePlan {
     pub rebuilds: Vec<Delay>,
     /// The progress of a change of the storage class, while it advances.
     pub class_change: Option<String>,
+    /// A copy is about to leave a shared host. The cluster works as it is, so a refusal of the
+    /// replacement does not stall it.
+    pub is_separating: bool,
     /// The warning that stalls the cluster, if a copy cannot leave an expiring host.
     pub blocked_evacuation: Option<(StorageReason, String)>,
     /// Why volumes cannot be expanded or replaced.

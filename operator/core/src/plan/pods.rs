@@ -189,6 +189,8 @@ impl Planner<'_> {
             POD_FINISHED
         } else if has_stale_volume_affinity(pod, pvc) && !pod.may_be_restoring() {
             "it is unschedulable, and was created for another volume or before it had one"
+        } else if self.ctx.tracker.unplaced.get(name) == Some(&pod.uid) {
+            "only a host with other copies can take it"
         } else {
             return false;
         };
@@ -219,8 +221,12 @@ impl Planner<'_> {
         } else {
             Revision::LastHealthy
         };
-        let node = name.to_owned();
-        self.plan.act(Action::CreatePod { node, revision }, why);
+        let create = Action::CreatePod {
+            node: name.to_owned(),
+            revision,
+            may_share_host: self.ctx.tracker.unplaced.contains_key(name),
+        };
+        self.plan.act(create, why);
     }
 
     /// Plans for a node above `spec.instances`. It keeps running while the cluster may need it, and

@@ -1,17 +1,19 @@
-//! Replaces volumes that work, but are damaged, on an expiring host or in the wrong storage class. This
-//! only deletes one PVC; the node is then rebuilt like any other whose PVC was deleted.
+//! Replaces volumes that work, but are damaged, on an expiring or shared host, or in the wrong storage
+//! class. This only deletes one PVC; the node is then rebuilt like any other whose PVC was deleted.
 
 use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase, StorageReason};
 use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, NodeFacts, PodFacts, Precondition};
+use crate::model::{Action, NodeFacts, PodFacts, Precondition, Replacement};
 use crate::rules::damage::{self, Delay};
 use crate::rules::rollout;
 use crate::rules::rollout::evacuation::{Evacuation, toleration_remedy};
+use crate::rules::rollout::separation::Separation;
+use crate::spec::last_healthy::Revision;
 use crate::spec::policy::MayMove;
-use crate::tracker::Writer;
+use crate::tracker::{Refusal, Writer};
 
 impl Planner<'_> {
     /// Runs after all other steps that delete pods or PVCs.
@@ -35,6 +37,7 @@ impl Planner<'_> {
         self.rebuild_damaged_nodes();
         self.evacuate_expiring_hosts();
         self.change_storage_class();
+        self.separate_copies();
         self.warn_of_skipped_drain();
     }
 
@@ -160,6 +163,42 @@ impl Planner<'_> {
         false
     }
 
+    /// An obstacle raises no warning, because `Safe` already reports a cluster that depends on one host.
+    fn separate_copies(&mut self) {
+        let observation = self.ctx.observation;
+        let Some(next) = Separation::next(observation) else {
+            return;
+        };
+        let name = next.node;
+        let result = next.check(observation).and_then(|()| {
+            self.plan.storage.is_separating = true;
+            if next.is_local {
+                self.discard(name, &next.why())
+            } else {
+                self.reschedule(name, &next.why())
+            }
+        });
+        if let Err(delay) = result {
+            let what = format!("move {name} to another host");
+            self.plan.defer(what, delay.why().to_owned());
+        }
+    }
+
+    /// Replaces the pod of `name`, which keeps its volume, if the cluster can spare that node now.
+    fn reschedule(&mut self, name: &str, why: &str) -> Result<(), Delay> {
+        let Some(pod) = self.ctx.observation.pod(name) else {
+            return Ok(());
+        };
+        self.check_may_rebuild(name).map_err(Delay::Waiting)?;
+        self.drop_if_pending_standby(name)?;
+        let replacement = Replacement {
+            revision: Revision::Desired,
+            dry_run: true,
+        };
+        let refusal = self.ctx.tracker.refusals.get(Writer::PodCheck);
+        self.delete_checked(Action::replace_pod(name, pod, replacement), refusal, why)
+    }
+
     fn change_storage_class(&mut self) {
         let observation = self.ctx.observation;
         for (name, facts) in observation.all_nodes() {
@@ -280,16 +319,25 @@ impl Planner<'_> {
         } else {
             refusals.get(Writer::VolumeCheck)
         };
-        // The deletion begins by checking that a new volume is available. After a refusal it is
-        // attempted again at intervals, and counts as blocked until that check passes.
+        let desired = observation.cluster.desired_for(name);
+        let delete = Action::DeletePvc {
+            node: name.to_owned(),
+            uid: pvc.uid.clone(),
+            replacement_bytes: Some(observation.new_volume_bytes(desired, Some(name))),
+        };
+        self.delete_checked(delete, refusal, why)
+    }
+
+    /// Plans a deletion that begins by checking its replacement. After a `refusal` it is attempted
+    /// again at intervals, and counts as blocked until that check passes.
+    fn delete_checked(
+        &mut self,
+        delete: Action,
+        refusal: Option<&Refusal>,
+        why: &str,
+    ) -> Result<(), Delay> {
         let refused = self.refused_check(refusal);
         if refused.as_ref().is_none_or(|refused| refused.is_retry_due) {
-            let desired = observation.cluster.desired_for(name);
-            let delete = Action::DeletePvc {
-                node: name.to_owned(),
-                uid: pvc.uid.clone(),
-                replacement_bytes: Some(observation.new_volume_bytes(desired, Some(name))),
-            };
             self.plan.act(delete, why);
         }
         refused.map_or(Ok(()), |refused| Err(Delay::Blocked(refused.why)))

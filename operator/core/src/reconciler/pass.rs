@@ -15,7 +15,7 @@ use super::record::{self, RecordError};
 use super::round::Round;
 use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
-use crate::model::{Event, Moment, Observation, Recorded};
+use crate::model::{Event, Moment, Observation, PhaseExt, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
 use crate::spec::validate::ValidatedCluster;
@@ -202,6 +202,12 @@ impl Reconciler {
     fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
         self.spec.infer_last_healthy(&mut observation);
+        let phase = self
+            .status
+            .as_ref()
+            .and_then(|status| status.phase.as_ref());
+        let has_begun = phase.is_some_and(|phase| phase.parse().is_ok_and(Phase::is_hibernation));
+        self.spec.review_hibernation(&mut observation, has_begun);
         let limit = Micros::from_millis(crate::limits::TRIAL_OUTAGE_MS);
         let is_refused = |name: &&String| {
             let since = self.tracker.refusals.pod_refused_since(name);

@@ -8,6 +8,7 @@ use standby_api::v1alpha1::{Deletion, RolloutStatus, StandbyCluster};
 use standby_core::ClusterId;
 
 use super::pod_specs::PodSpecs;
+use crate::assess::hibernation;
 use crate::model::{Action, Observation};
 use crate::plan::Plan;
 use crate::resources::pvc::bootstrap_hash;
@@ -43,6 +44,8 @@ pub struct ActiveSpec {
     /// The resource could not be deserialized, for example because another version wrote it.
     undecodable: bool,
     error: Option<String>,
+    /// Why `spec.hibernated` is not in effect.
+    hibernation_refusal: Option<String>,
     /// Why the cluster must not adopt the retained PVCs. It then has no spec in effect.
     refusal: Option<String>,
 }
@@ -64,7 +67,8 @@ impl ActiveSpec {
     /// What is wrong with the resource's spec, as a message for the user.
     #[must_use]
     pub fn error(&self) -> Option<&str> {
-        self.error.as_deref()
+        let error = self.error.as_ref().or(self.hibernation_refusal.as_ref());
+        error.map(String::as_str)
     }
 
     /// Why the cluster does not start on the retained PVCs, with the remedies.
@@ -158,6 +162,25 @@ impl ActiveSpec {
         }
     }
 
+    /// Withholds a hibernation that could lose the data, and makes `observation` reflect that. One that
+    /// `has_begun`, or has no pod to delete, stands.
+    pub(super) fn review_hibernation(&mut self, observation: &mut Observation, has_begun: bool) {
+        let Some(spec) = &self.validated else { return };
+        let has_pods = observation
+            .all_nodes()
+            .any(|(_, facts)| facts.pod.is_some());
+        let is_running = self.hibernation_refusal.is_some() || (has_pods && !has_begun);
+        let is_checked = spec.hibernated && !spec.storage.hibernate_on_local_disks && is_running;
+        let refusal = is_checked
+            .then(|| hibernation::refusal(observation))
+            .flatten();
+        if refusal != self.hibernation_refusal {
+            observation.cluster.hibernated = spec.hibernated && refusal.is_none();
+            self.hibernation_refusal = refusal;
+            self.derive();
+        }
+    }
+
     /// Records the trials that have passed or failed in `plan`.
     pub(super) fn record_trials(&mut self, observation: &Observation, plan: &Plan) {
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
@@ -170,6 +193,7 @@ impl ActiveSpec {
     /// Derives the spec in effect. No node of a replica cluster may take over, whatever its group.
     fn derive(&mut self) {
         self.cluster = self.validated.clone().map(|mut cluster| {
+            cluster.hibernated &= self.hibernation_refusal.is_none();
             cluster.sites.role = self.role.clone();
             cluster.never_promoted = cluster.sites.is_replica();
             for group in &mut cluster.groups {

@@ -18,7 +18,7 @@ pub(super) use self::container::PORT_NAME_PROBE;
 use self::container::container;
 pub use self::hash::{LAYOUT_VERSION, built_from};
 use self::scheduling::{affinity, spread, tolerations};
-pub use self::scheduling::{pin_to_volume, tolerates};
+pub use self::scheduling::{allow_shared_host, pin_to_volume, requires_host_spread, tolerates};
 use self::volumes::volumes;
 use super::{limits, meta};
 use crate::spec::groups::member_of;

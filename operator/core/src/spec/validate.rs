@@ -383,6 +383,7 @@ impl Validator {
             max_bytes,
             storage_class_name: storage.storage_class_name.clone(),
             retain: storage.deletion_policy == Deletion::Retain,
+            hibernate_on_local_disks: storage.hibernate_on_local_disks,
         }
     }
 

@@ -273,4 +273,6 @@ pub struct ValidatedStorage {
     pub storage_class_name: Option<String>,
     /// Whether the volumes outlive the cluster.
     pub retain: bool,
+    /// Whether the cluster may hibernate on the local disks of cloud hosts.
+    pub hibernate_on_local_disks: bool,
 }

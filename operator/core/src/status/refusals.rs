@@ -9,7 +9,8 @@ use crate::tracker::{Impact, Refusal, Writer};
 fn worst(inputs: Inputs<'_>) -> Option<&Refusal> {
     // The nodes of a replica cluster are written like a group's.
     let is_replica = inputs.observation.cluster.sites.is_replica();
-    inputs.tracker.refusals.worst(is_replica)
+    let with_checks = !inputs.plan.storage.is_separating;
+    inputs.tracker.refusals.worst(is_replica, with_checks)
 }
 
 /// The message of a refusal that has at least this impact.

@@ -99,6 +99,9 @@ pub struct Tracker {
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
     /// Since when each PVC has been `Lost`, by its UID.
     pub(crate) lost_pvcs: BTreeMap<String, Micros>,
+    /// The nodes that have long been pending for the spread, each with the UID of that pod. Their next
+    /// pod may share a host.
+    pub(crate) unplaced: BTreeMap<String, String>,
     /// Set while a cluster that should take writes takes none.
     pub(crate) outage: Option<Outage>,
     pub(crate) blame: Blame,
@@ -131,6 +134,7 @@ impl Tracker {
         let Some(view) = observation.view() else {
             return;
         };
+        self.observe_unplaced(observation, now);
         self.forget_discarded_history(observation, view);
         self.observe_recorded_view(view);
         self.read_leases.observe_epoch(view.epoch);
@@ -224,6 +228,23 @@ impl Tracker {
             .filter(|pvc| pvc.lost)
             .map(|pvc| (pvc.uid.clone(), since(&pvc.uid)))
             .collect();
+    }
+
+    /// The scheduler counts hosts that are full or cannot provide a volume, so a pod could wait for one
+    /// forever. An autoscaler gets `POD_STUCK_MS` to add another.
+    fn observe_unplaced(&mut self, observation: &Observation, now: Micros) {
+        self.unplaced.retain(|name, _| {
+            observation.wanted(name) && observation.pod(name).is_none_or(|pod| pod.host.is_none())
+        });
+        let limit = Micros::from_millis(limits::POD_STUCK_MS);
+        for name in &observation.cluster.wanted {
+            if let Some(pod) = observation.pod(name)
+                && pod.is_pending_for_spread()
+                && now.since(pod.since) >= limit
+            {
+                self.unplaced.entry(name.clone()).or_insert(pod.uid.clone());
+            }
+        }
     }
 
     /// Adds a failover that another operator recorded to the history.

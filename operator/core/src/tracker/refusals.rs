@@ -159,15 +159,14 @@ impl Refusals {
     }
 
     /// The refusal with the highest impact. Replica groups never affect their cluster (V12), so
-    /// theirs counts only `with_groups`.
-    pub(crate) fn worst(&self, with_groups: bool) -> Option<&Refusal> {
+    /// theirs counts only `with_groups`. That of a replacement counts only `with_checks`.
+    pub(crate) fn worst(&self, with_groups: bool, with_checks: bool) -> Option<&Refusal> {
         self.by_writer
             .iter()
-            .filter(|(writer, _)| {
-                !matches!(
-                    writer,
-                    Writer::Groups | Writer::Route(_) | Writer::RouteSlices(_)
-                )
+            .filter(|(writer, _)| match writer {
+                Writer::Groups | Writer::Route(_) | Writer::RouteSlices(_) => false,
+                Writer::PodCheck | Writer::VolumeCheck => with_checks,
+                _ => true,
             })
             .map(|(_, refusal)| refusal)
             .chain(self.of_groups().filter(|_| with_groups))

@@ -153,7 +153,8 @@ fn only_creating_a_pod_for_an_existing_pvc_restarts_a_node() {
     assert!(
         Action::CreatePod {
             node: node(),
-            revision
+            revision,
+            may_share_host: false,
         }
         .restarts_existing_node(&observation)
     );
@@ -162,7 +163,8 @@ fn only_creating_a_pod_for_an_existing_pvc_restarts_a_node() {
     assert!(
         !Action::CreatePod {
             node: node(),
-            revision
+            revision,
+            may_share_host: false,
         }
         .restarts_existing_node(&observation)
     );

@@ -88,7 +88,8 @@ fn surplus_volumes_must_report_before_a_view_is_recovered() {
         has_action(&plan, |a| *a
             == Action::CreatePod {
                 revision: Revision::Desired,
-                node: "db-3".into()
+                node: "db-3".into(),
+                may_share_host: false,
             }),
         "{plan}"
     );

@@ -92,6 +92,7 @@ fn partial_spec_only_recreates_pods_and_an_undecodable_one_does_nothing() {
         let expected = recreates.then_some(Action::CreatePod {
             node,
             revision: Revision::Desired,
+            may_share_host: false,
         });
         assert_eq!(actions, expected.as_slice());
     }

@@ -240,3 +240,49 @@ fn a_pod_that_karpenter_would_not_wait_for_is_reported_before_any_taint() {
         assert!(events.any(|event| event.reason == EventReason::ActionNeeded && event.message == *message));
     }
 }
+
+#[test]
+fn a_cluster_on_local_disks_in_a_cloud_hibernates_only_if_the_user_insists() {
+    let mut sim = on_local_volumes(3, 3);
+    (sim.in_cloud, sim.allows_invalid_spec) = (true, true);
+    sim.writes.blocked = 0;
+    sim.edit().hibernated = true;
+    for _ in 0..2 {
+        sim.settle_in(Phase::Healthy);
+        assert_eq!((sim.pod_deletions, sim.writes.blocked), (0, 0));
+        // The relays and the backups follow this.
+        assert!(!sim.spec().hibernated);
+        assert_eq!(sim.condition("Stalled"), "True/Invalid");
+        let advice = &sim.find_condition("Stalled").message;
+        assert!(advice.starts_with("spec.hibernated:"), "{advice}");
+        assert!(advice.contains("storage.hibernateOnLocalDisks"), "{advice}");
+        sim.restart_operator();
+    }
+    sim.settle();
+    sim.pods.clear();
+    assert!(sim.takes_writes(), "{}", sim.text);
+
+    let mut withdrawn = sim.clone();
+    withdrawn.edit().hibernated = false;
+    withdrawn.settle_in(Phase::Healthy);
+    assert_eq!(withdrawn.condition("Stalled"), "False/Progressing");
+
+    sim.edit().storage.hibernate_on_local_disks = true;
+    sim.settle_in(Phase::Hibernated);
+    // This is also the state of a cluster that an earlier release has hibernated.
+    sim.edit().storage.hibernate_on_local_disks = false;
+    sim.restart_operator();
+    sim.settle_in(Phase::Hibernated);
+    assert_eq!(sim.condition("Stalled"), "False/Progressing");
+}
+
+#[test]
+fn volumes_that_no_autoscaler_takes_away_need_no_field_to_hibernate() {
+    for (is_local, in_cloud) in [(true, false), (false, true)] {
+        let mut sim = Sim::create(3, 3);
+        (sim.local_volumes, sim.in_cloud) = (is_local, in_cloud);
+        sim.settle();
+        sim.edit().hibernated = true;
+        sim.settle_in(Phase::Hibernated);
+    }
+}

@@ -15,4 +15,5 @@ mod protection;
 mod rebuilds;
 mod rollouts;
 mod scenarios;
+mod shared_hosts;
 mod volumes;

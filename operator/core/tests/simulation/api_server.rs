@@ -243,7 +243,11 @@ impl Sim {
     fn apply(&mut self, action: &Action) -> Result<(), Refused> {
         match action {
             Action::CreatePvc { node, bytes } => self.create_pvc(node, *bytes),
-            Action::CreatePod { node, revision } => self.create_pod(node, *revision)?,
+            Action::CreatePod {
+                node,
+                revision,
+                may_share_host,
+            } => self.create_pod(node, *revision, *may_share_host)?,
             Action::DeletePod {
                 node,
                 uid,
@@ -307,6 +311,8 @@ impl Sim {
             bytes,
             class: spec.storage.storage_class_name.clone(),
             created_for: spec.uid.clone(),
+            created_at: Some(self.operator.moment().wall),
+            hosts_at_creation: self.eligible_hosts(node),
             never_promoted: spec.never_promoted,
             ..Pvc::default()
         };
@@ -371,7 +377,12 @@ impl Sim {
     }
 
     /// Creates a pod of `revision`, or of the other one if the API server accepts only that.
-    fn create_pod(&mut self, node: &str, revision: Revision) -> Result<(), Refused> {
+    fn create_pod(
+        &mut self,
+        node: &str,
+        revision: Revision,
+        may_share_host: bool,
+    ) -> Result<(), Refused> {
         let mut pod = self.admit_pod(node, revision).or_else(|why| {
             let refused = self.build_pod(node, revision);
             self.refused_specs.insert(refused.built_from);
@@ -382,6 +393,8 @@ impl Sim {
         let number = self.next_number();
         pod.uid = format!("pod-{number}");
         pod.ip = format!("10.0.{}.{}", number / 256, number % 256);
+        pod.hosts_at_creation = self.eligible_hosts(node);
+        pod.may_share_host = may_share_host;
         self.check_new_pod(node, &pod);
         self.pods.entry(node.to_owned()).or_insert(pod);
         Ok(())

@@ -1,7 +1,9 @@
 //! The simulated scheduler, kubelets and volume provisioner.
 
+use standby_api::SpreadPolicy;
 use standby_core::{Epoch, Index, Position};
 use standby_operator_core::model::NodeRole;
+use standby_operator_core::resources::pod::requires_host_spread;
 
 use super::state::Process;
 use super::{Host, Pod, Sim, Volume, Write};
@@ -96,11 +98,19 @@ impl Sim {
         let hosts: Vec<String> = match home {
             Some(home) if self.accepts(&home, pod) => vec![home],
             Some(_) => Vec::new(),
+            None if self.shares_hosts => self.emptiest_hosts_first(),
             None => self.free_hosts().collect(),
         };
         let mut result = Err("node(s) had untolerated taint or volume node affinity conflict");
+        let fewest = hosts.first().map(|host| self.pods_on(host));
+        let prefers = pod.may_share_host || self.spec().spread.hosts == SpreadPolicy::Preferred;
         for host in hosts {
-            result = result.or(self.check_fits(pod, &host).map(|()| host));
+            let spread = if prefers || Some(self.pods_on(&host)) == fewest {
+                Ok(())
+            } else {
+                Err("node(s) didn't match pod topology spread constraints")
+            };
+            result = result.or(self.check_fits(pod, &host).and(spread).map(|()| host));
         }
         let now = self.now();
         let pod = self.pods.get_mut(name).expect("the pod exists");
@@ -243,14 +253,28 @@ impl Sim {
     }
 
     fn free_hosts(&self) -> impl Iterator<Item = String> {
-        let is_used = |host| {
-            self.pods
-                .values()
-                .any(|pod| pod.host.as_ref() == Some(host))
-        };
-        self.hosts
-            .iter()
-            .filter(move |(name, host)| **host == Host::Ready && !is_used(*name))
-            .map(|(name, _)| name.clone())
+        self.ready_hosts().filter(|host| self.pods_on(host) == 0)
+    }
+
+    fn ready_hosts(&self) -> impl Iterator<Item = String> {
+        let ready = self.hosts.iter().filter(|(_, host)| **host == Host::Ready);
+        ready.map(|(name, _)| name.clone())
+    }
+
+    fn emptiest_hosts_first(&self) -> Vec<String> {
+        let mut hosts: Vec<String> = self.ready_hosts().collect();
+        hosts.retain(|host| !self.excluded_hosts.contains(host));
+        hosts.sort_by_key(|host| self.pods_on(host));
+        hosts
+    }
+
+    fn pods_on(&self, host: &str) -> usize {
+        let pods = self.pods.values();
+        pods.filter(|pod| pod.host.as_deref() == Some(host)).count()
+    }
+
+    /// The number of hosts that the operator takes to be eligible for the node.
+    pub(super) fn eligible_hosts(&self, name: &str) -> Option<usize> {
+        requires_host_spread(self.spec().for_node(name)).then(|| self.ready_hosts().count())
     }
 }

@@ -110,6 +110,12 @@ pub struct Sim {
     pub muted: BTreeMap<String, Micros>,
     /// Whether new volumes are tied to the host they were created on.
     pub local_volumes: bool,
+    /// Whether the hosts are a cloud provider's.
+    pub in_cloud: bool,
+    /// Whether the scheduler applies the pods' spread constraint. Otherwise no two pods share a host.
+    pub shares_hosts: bool,
+    /// The hosts that a selector of an admission webhook excludes, which the operator cannot see.
+    pub excluded_hosts: BTreeSet<String>,
     /// Whether a node that has data receives writes only while the primary waits for it.
     pub replicas_lag: bool,
     /// The size of the database on every node. [`Volume::used_bytes`] adds to it on one.
@@ -211,6 +217,9 @@ impl Sim {
             isolated: BTreeSet::new(),
             muted: BTreeMap::new(),
             local_volumes: false,
+            in_cloud: false,
+            shares_hosts: false,
+            excluded_hosts: BTreeSet::new(),
             replicas_lag: false,
             store: Store::default(),
             quotas: Vec::new(),

@@ -97,10 +97,14 @@ impl Sim {
             topology_known: true,
             bound_to_host: home.cloned(),
             volume_host: self.host_facts(home),
+            on_cloud_host: self.in_cloud && home.is_some(),
             host_expiring_since: home
                 .filter(|host| self.hosts[*host] == Host::Expiring)
                 .map(|_| self.pods.get(name).map_or(self.now(), |pod| pod.since)),
             schedulable_elsewhere: self.free_host().is_some(),
+            eligible_hosts: self.eligible_hosts(name).unwrap_or(0),
+            hosts_at_creation: pvc.hosts_at_creation,
+            created_at: pvc.created_at,
             lost: pvc.lost,
             volume_host_cordoned: home
                 .is_some_and(|host| matches!(self.hosts[host], Host::Cordoned | Host::Expiring)),
@@ -136,6 +140,7 @@ impl Sim {
             image: Some(pod.image.clone()),
             since: pod.since,
             created_at: pod.created_at,
+            hosts_at_creation: pod.hosts_at_creation,
             waiting_reason: if let Some(why) = pod.unschedulable {
                 format!(
                     "Unschedulable: 0/{} nodes are available: {why}",

@@ -22,6 +22,9 @@ pub struct Pod {
     pub etcd_quota: Option<u64>,
     pub tenant_quota: Option<u64>,
     pub created_at: Option<Timestamp>,
+    /// The number of eligible hosts at that time, under `spread.hosts: Required`.
+    pub hosts_at_creation: Option<usize>,
+    pub may_share_host: bool,
     /// Why the scheduler has found no host for it.
     pub unschedulable: Option<&'static str>,
     pub scheduled_at: Micros,
@@ -90,6 +93,8 @@ pub struct Pvc {
     pub class: Option<String>,
     /// The UID of the `StandbyCluster` that it was created for.
     pub created_for: String,
+    pub created_at: Option<Timestamp>,
+    pub hosts_at_creation: Option<usize>,
     pub never_promoted: bool,
 }
 

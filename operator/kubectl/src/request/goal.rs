@@ -116,7 +116,16 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
                 .is_some_and(|mirror| mirror.lag_ms.is_some());
             let serves_reads = replica_status(cluster).is_some()
                 && true_condition(status, names::CONDITION_READY).is_some();
+            let refusal = true_condition(status, names::CONDITION_STALLED)
+                .filter(|stalled| stalled.message.contains("spec.hibernated:"));
             match *on {
+                true if observed && let Some(refusal) = refusal => {
+                    Progress::Finished(OutcomeDocument {
+                        outcome: OrderOutcome::Refused,
+                        reason: refusal.message.clone(),
+                        time: None,
+                    })
+                }
                 true if observed && status.replicas == 0 => done("all nodes are stopped"),
                 false if observed && available => done("the cluster accepts writes"),
                 false if observed && follows => done("the cluster follows its source"),

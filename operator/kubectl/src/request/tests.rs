@@ -486,6 +486,21 @@ fn hibernate_finishes_when_observed_and_no_pod_is_left() {
 }
 
 #[test]
+fn hibernate_ends_with_the_operators_refusal() {
+    let message = "spec.hibernated: the volume of db-1 is on a local disk";
+    let stalled = json!({"type": "Stalled", "status": "True", "reason": "Invalid",
+        "message": message, "lastTransitionTime": "2026-11-21T12:00:00Z"});
+    let refused = cluster(&json!({"status": {"conditions": [stalled]}}));
+    let Progress::Finished(end) = progress(&Goal::Hibernated(true), &[], &refused) else {
+        panic!("the wait goes on");
+    };
+    assert_eq!(
+        (end.outcome, &*end.reason),
+        (OrderOutcome::Refused, message)
+    );
+}
+
+#[test]
 fn restart_finishes_when_the_new_pods_are_healthy() {
     let goal = Goal::Restarted {
         value: "db-3@u".into(),

@@ -126,7 +126,7 @@ fn request_for(
             ApiRequest::CreatePvc(node.clone(), !retain, *bytes)
         }
         Action::ExpandPvc { node, bytes } => ApiRequest::ExpandPvc(node.clone(), *bytes),
-        Action::CreatePod { node, revision } => {
+        Action::CreatePod { node, revision, .. } => {
             let cluster = cluster_of(world, which)?.for_node(node);
             let built_from = pod::built_from(cluster.at(*revision));
             ApiRequest::CreatePod(node.clone(), built_from)

@@ -119,6 +119,7 @@ impl<W: Workload> World<W> {
                 sandbox_pending_since: None,
                 since: since(&mut seen.pods, &pod.uid, now),
                 created_at: None,
+                hosts_at_creation: None,
                 waiting_reason: unplaced.to_owned(),
                 pinned_volume: volume,
                 adopted: false,

@@ -27,6 +27,7 @@ use super::pki::ApplyOutcome;
 use super::services::apply_service;
 use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
+use crate::controller::observe::record_eligible_hosts;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
 use crate::k8s::find::Find as _;
 use crate::key::Key;
@@ -175,13 +176,10 @@ async fn execute(
 ) -> Result<(), StepError> {
     match action {
         Action::CreatePvc { node, bytes } => {
-            create(
-                context,
-                cluster,
-                node,
-                &pvc::volume_claim(cluster, node, *bytes),
-            )
-            .await?;
+            let mut pvc = pvc::volume_claim(cluster, node, *bytes);
+            let hosts: Vec<_> = context.caches.hosts().collect();
+            record_eligible_hosts(&mut pvc.metadata, &hosts, cluster.for_node(node));
+            create(context, cluster, node, &pvc).await?;
         }
         Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
         Action::RecordPvcBootstrap { node } => {
@@ -205,9 +203,13 @@ async fn execute(
                 kept?;
             }
         }
-        Action::CreatePod { node, revision } => {
+        Action::CreatePod {
+            node,
+            revision,
+            may_share_host,
+        } => {
             pki::ensure(context, cluster, std::slice::from_ref(node)).await?;
-            pods::create(context, cluster, node, *revision).await?;
+            pods::create(context, cluster, node, *revision, *may_share_host).await?;
         }
         Action::DeletePod {
             node,

@@ -108,7 +108,7 @@ watch, create, patch and delete daemonsets.apps"
         why: String,
     },
     /// The successor of a working volume could not be provisioned.
-    #[error("PVC {node} is kept, because a new one would get no volume: {why}")]
+    #[error("PVC {node} is kept, because it could not be replaced: {why}")]
     NoVolume {
         /// The node's name.
         node: String,

@@ -9,7 +9,9 @@ use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pod::eviction::{
     self, ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_SAFE_TO_EVICT, Update,
 };
-use standby_operator_core::resources::pod::{pin_to_volume, pod, resource_quota};
+use standby_operator_core::resources::pod::{
+    allow_shared_host, pin_to_volume, pod, requires_host_spread, resource_quota,
+};
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
@@ -18,7 +20,7 @@ use super::objects::{self, ignore_gone};
 use super::storage::volume_affinity;
 use super::{StepError, user_secrets};
 use crate::context::Context;
-use crate::controller::observe::Volumes;
+use crate::controller::observe::{Volumes, record_eligible_hosts};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
 use crate::k8s::find::Find as _;
 use crate::key::Key;
@@ -28,10 +30,18 @@ const REFUSAL_CODES: [u16; 3] = [400, 403, 422];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Mode {
-    Create,
+    Create {
+        may_share_host: bool,
+    },
     DryRun,
     /// A dry run while the pod that is to be replaced still exists.
     Replacement,
+}
+
+impl Mode {
+    fn creates(self) -> bool {
+        matches!(self, Self::Create { .. })
+    }
 }
 
 /// Creates a node's pod of `revision`, or of the other one if the API server accepts only that.
@@ -40,14 +50,16 @@ pub(super) async fn create(
     cluster: &ValidatedCluster,
     node: &str,
     revision: Revision,
+    may_share_host: bool,
 ) -> Result<(), StepError> {
+    let create = Mode::Create { may_share_host };
     let cluster = cluster.for_node(node);
     let planned = cluster.at(revision);
     let other = cluster.at(match revision {
         Revision::Desired => Revision::LastHealthy,
         Revision::LastHealthy => Revision::Desired,
     });
-    let refusal = match submit(context, planned, node, Mode::Create).await {
+    let refusal = match submit(context, planned, node, create).await {
         Err(error) if is_refusal(&error) && cluster.history.last_healthy.is_some() => error,
         result => return result,
     };
@@ -56,10 +68,10 @@ pub(super) async fn create(
     }
     // A quota counts a deleted pod for a moment. The dry run may have passed only because that
     // moment is over, so the planned spec gets another attempt.
-    match submit(context, planned, node, Mode::Create).await {
+    match submit(context, planned, node, create).await {
         Err(refusal) if is_refusal(&refusal) => {
             warn!(node, %refusal, "creating the pod from the other spec");
-            submit(context, other, node, Mode::Create).await
+            submit(context, other, node, create).await
         }
         result => result,
     }
@@ -116,8 +128,16 @@ async fn submit(
     let is_local = volume
         .as_ref()
         .is_some_and(|volume| !is_movable(context, volume, affinity.clone()));
+    let hosts: Vec<_> = context.caches.hosts().collect();
+    let may_share_host = matches!(mode, Mode::Create { may_share_host } if may_share_host);
     let build = |cluster| {
-        let pods = variants(cluster, node, volume.as_deref(), affinity.as_ref());
+        let mut pods = variants(cluster, node, volume.as_deref(), affinity.as_ref());
+        for pod in &mut pods {
+            record_eligible_hosts(&mut pod.metadata, &hosts, cluster);
+            if may_share_host && requires_host_spread(cluster) {
+                allow_shared_host(pod);
+            }
+        }
         if is_local {
             eviction::protected_first(cluster, pods)
         } else {
@@ -140,7 +160,7 @@ async fn submit(
             warn!(node, %refusal, "the pod is accepted only without the default requests");
             Ok(())
         }
-        Err(error) if mode != Mode::Create && exceeds_quota(&error) && !exceeds_quota(&refusal) => {
+        Err(error) if !mode.creates() && exceeds_quota(&error) && !exceeds_quota(&refusal) => {
             Err(error)
         }
         // A quota refuses a pod without requests too, but only this error names the amounts.
@@ -194,7 +214,7 @@ async fn submit_one(
     pod: &Pod,
     mode: Mode,
 ) -> Result<(), StepError> {
-    if mode == Mode::Create {
+    if mode.creates() {
         return objects::create(context, cluster, node, pod).await;
     }
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
@@ -225,7 +245,7 @@ async fn submit_one(
     Err(error)
 }
 
-fn refusal_message(error: &StepError) -> Option<&str> {
+pub(super) fn refusal_message(error: &StepError) -> Option<&str> {
     let StepError::Api(ApiError::Kube { source, .. }) = error else {
         return None;
     };

@@ -2,13 +2,16 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::ListParams;
+use kube::api::{ListParams, PostParams};
 use kube::{Api, ResourceExt};
+use standby_operator_core::resources::pod::resource_quota;
+use standby_operator_core::resources::pvc;
+use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::{ValidatedCluster, bytes};
 
-use super::StepError;
+use super::{StepError, pods};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
 use crate::k8s::find::Find as _;
 use crate::limits::{VOLUME_PAGES_MAX, VOLUMES_PER_PAGE};
 
@@ -47,8 +50,8 @@ pub(super) async fn storage_class(
     call_api(BACKGROUND, what, classes.find(name)).await
 }
 
-/// Checks that a new PVC of `size` for `node` would get a volume. A class can be deleted while its
-/// volumes work, and a volume that was made by hand does not bind again.
+/// Checks that `node` would get a new volume of `size`, and a pod for it. A class can be deleted while
+/// its volumes work, a volume that was made by hand does not bind again, and a quota can be lowered.
 pub(super) async fn check_replacement(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -56,16 +59,52 @@ pub(super) async fn check_replacement(
     size: u64,
 ) -> Result<(), StepError> {
     let named = cluster.for_node(node).storage.storage_class_name.as_deref();
-    match why_no_volume(context, named, size).await {
-        Ok(None) => Ok(()),
-        Ok(Some(why)) => Err(StepError::NoVolume {
-            node: node.to_owned(),
-            why,
-        }),
+    let why = match why_no_volume(context, named, size).await {
+        Ok(Some(why)) => Some(why),
         // A hand-written role for an earlier version allows no listing, and must not stop rebuilds.
-        Err(error) if error.is_forbidden() => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) if !error.is_forbidden() => return Err(error.into()),
+        _ => why_refused(context, cluster, node, size).await?,
+    };
+    let node = node.to_owned();
+    why.map_or(Ok(()), |why| Err(StepError::NoVolume { node, why }))
+}
+
+/// Why the API server would refuse the node's next PVC or pod, according to dry runs.
+async fn why_refused(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    node: &str,
+    size: u64,
+) -> Result<Option<String>, StepError> {
+    let pvcs = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let pvc = pvc::volume_claim(cluster, node, size);
+    let params = PostParams {
+        dry_run: true,
+        field_manager: Some(MANAGER.into()),
+    };
+    let what = format!("create PVC {node} as a dry run");
+    // The old PVC still has the name, which is checked last, and quotas still count it.
+    if let Err(error) = call_api(BACKGROUND, what, pvcs.create(&params, &pvc)).await
+        && !error.is_conflict()
+    {
+        let error = StepError::from(error);
+        match pods::refusal_message(&error) {
+            Some(why) if resource_quota::is_only_full(why) => {}
+            Some(why) => return Ok(Some(why.to_owned())),
+            None => return Err(error),
+        }
     }
+    // A missing pod is created from either spec.
+    let mut refusal = None;
+    for revision in [Revision::LastHealthy, Revision::Desired] {
+        match pods::check_replacement(context, cluster, node, revision).await {
+            Err(StepError::PodRefused { why, .. } | StepError::PodCannotStart { why, .. }) => {
+                refusal = Some(why);
+            }
+            result => return result.map(|()| None),
+        }
+    }
+    Ok(refusal)
 }
 
 /// Why a PVC of the class `named`, or else of the default class, would get no volume of `size`.

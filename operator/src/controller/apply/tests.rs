@@ -441,6 +441,7 @@ async fn foreign_pvc_is_neither_modified_nor_mounted() {
         Action::CreatePod {
             node: node(),
             revision: Revision::Desired,
+            may_share_host: false,
         },
     ];
     let run = tokio::spawn(async move { execute(&context, &make).await });
@@ -504,6 +505,7 @@ async fn foreign_pod_is_not_adopted() {
         let make = Action::CreatePod {
             node,
             revision: Revision::Desired,
+            may_share_host: false,
         };
         let run = tokio::spawn(async move { execute(&context, &[make]).await });
         serve_certificates(&mut server, "db-1").await;

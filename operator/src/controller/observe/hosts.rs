@@ -4,17 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Affinity, Node, Taint};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
+use standby_api::names::ANNOTATION_ELIGIBLE_HOSTS;
 use standby_operator_core::model::NodeFacts;
-use standby_operator_core::resources::pod::tolerates;
+use standby_operator_core::resources::pod::{requires_host_spread, tolerates};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::volumes::{Volumes, fits};
 use crate::k8s::host::{cordoned, host_ready};
 
-/// If any pod is on a cordoned host, marks each PVC whose pod could move to another host with its
-/// volume. This is an estimate that ignores resource requests.
+/// If any pod is on a cordoned or shared host, notes in each PVC whether its node could move to another
+/// host. This is an estimate that ignores resource requests.
 pub fn mark_movable(
     hosts: impl FnOnce() -> Vec<Arc<Node>>,
     volumes: &Volumes,
@@ -22,7 +24,8 @@ pub fn mark_movable(
     nodes: &mut BTreeMap<String, NodeFacts>,
 ) {
     let mut pods = nodes.values().filter_map(|facts| facts.pod.as_ref());
-    if !pods.any(|pod| pod.cordoned) {
+    let mut seen = BTreeSet::new();
+    if !pods.any(|pod| pod.cordoned || pod.host.as_ref().is_some_and(|host| !seen.insert(host))) {
         return;
     }
     // Candidates are spread together, and each other group by itself.
@@ -42,9 +45,33 @@ pub fn mark_movable(
         pvc.schedulable_elsewhere = hosts.iter().any(|host| {
             is_schedulable(host, spec)
                 && !(one_per_host && used.contains(&(peers(name), host.name_any())))
-                && volumes.fits(pvc.volume.as_deref(), host)
+                && (pvc.bound_to_host.is_some() || volumes.fits(pvc.volume.as_deref(), host))
         });
+        pvc.eligible_hosts = eligible_hosts(&hosts, spec).unwrap_or(0);
     }
+}
+
+/// Records on a new pod or PVC of `spec` how many hosts the scheduler can choose from.
+pub fn record_eligible_hosts(
+    object: &mut ObjectMeta,
+    hosts: &[Arc<Node>],
+    spec: &ValidatedCluster,
+) {
+    if let Some(count) = eligible_hosts(hosts, spec) {
+        let annotations = object.annotations.get_or_insert_default();
+        annotations.insert(ANNOTATION_ELIGIBLE_HOSTS.to_owned(), count.to_string());
+    }
+}
+
+/// What [`record_eligible_hosts`] has recorded.
+pub(super) fn hosts_at_creation(object: &impl ResourceExt) -> Option<usize> {
+    let count = object.annotations().get(ANNOTATION_ELIGIBLE_HOSTS)?;
+    count.parse().ok()
+}
+
+fn eligible_hosts(hosts: &[Arc<Node>], spec: &ValidatedCluster) -> Option<usize> {
+    let eligible = hosts.iter().filter(|host| is_schedulable(host, spec));
+    requires_host_spread(spec).then(|| eligible.count())
 }
 
 /// Whether a host has the labels of a node selector, and meets a required node affinity.
@@ -65,7 +92,10 @@ pub(super) fn is_selected<'a>(
 
 fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
     let affinity = &cluster.scheduling.affinity;
-    let selected = is_selected(host, cluster.node_selector.iter(), Some(affinity));
+    let architecture = host.labels().get("kubernetes.io/arch");
+    let runs_image =
+        cluster.architecture.is_none() || cluster.architecture.as_ref() == architecture;
+    let selected = runs_image && is_selected(host, cluster.node_selector.iter(), Some(affinity));
     let tolerated = |taint: &Taint| {
         taint.effect == "PreferNoSchedule"
             || cluster.tolerations.iter().any(|one| tolerates(one, taint))

@@ -27,11 +27,11 @@ use standby_operator_core::spec::groups::member_of;
 use standby_operator_core::spec::validate::bytes;
 
 use crate::context::Context;
-use crate::k8s::host::{cordons, host_ready, is_expiring, skips_drain, zone};
+use crate::k8s::host::{cordons, host_ready, is_expiring, is_in_cloud, skips_drain, zone};
 use crate::key::Key;
 
 pub use backup::task_pods;
-pub use hosts::mark_movable;
+pub use hosts::{mark_movable, record_eligible_hosts};
 pub use name_owner::name_conflict;
 pub use orphans::{Orphan, orphans};
 pub use relay::{relays, starved_relays};
@@ -191,6 +191,7 @@ pub fn nodes(
             let object = volume_host
                 .and_then(|volume_host| context.caches.host_by_name_or_label(volume_host));
             facts.volume_host = host_facts(volume_host, object.as_deref(), seen, now);
+            facts.on_cloud_host = object.as_deref().is_some_and(is_in_cloud);
             let expires = object.as_deref().is_some_and(is_expiring);
             facts.host_expiring_since =
                 seen.held_since(format!("expiring/{}", facts.uid), expires, now);
@@ -295,8 +296,12 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         topology_known: volume.is_none_or(|volume| volumes.is_known(volume)),
         bound_to_host: volumes.only_host(volume, selected),
         volume_host: HostFacts::Unknown,
+        on_cloud_host: false,
         host_expiring_since: None,
         schedulable_elsewhere: false,
+        eligible_hosts: 0,
+        hosts_at_creation: hosts::hosts_at_creation(pvc),
+        created_at: pvc.creation_timestamp().map(|time| time.0),
         volume_host_cordoned: false,
         lost: pvc
             .status
@@ -405,6 +410,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         skipped_by_drain: false,
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
+        hosts_at_creation: hosts::hosts_at_creation(pod),
         waiting_reason: waiting_reason(pod),
         pinned_volume: pod.annotations().get(names::ANNOTATION_VOLUME).cloned(),
         adopted: owner(pod).is_none() || pod.annotations().contains_key(names::ANNOTATION_ADOPTED),

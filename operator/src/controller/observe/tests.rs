@@ -400,6 +400,39 @@ fn pod_can_leave_a_cordoned_host_only_if_its_volume_fits_elsewhere() {
 }
 
 #[test]
+fn a_local_copy_on_a_shared_host_can_move_only_to_an_eligible_host() {
+    let estimate = |other: Value, cluster: &ValidatedCluster| {
+        let mut facts = NodeFacts::default();
+        facts.pvc.get_or_insert_default().bound_to_host = Some("h1".into());
+        facts.pod.get_or_insert_default().host = Some("h1".into());
+        let mut nodes = [("db-1".into(), facts.clone()), ("db-2".into(), facts)].into();
+        let labels = json!({"disk": "ssd", "kubernetes.io/arch": "amd64"});
+        let mut hosts =
+            ["h1", "h2"].map(|name| json!({"metadata": {"name": name, "labels": labels}}));
+        json_patch::merge(&mut hosts[1], &other);
+        let hosts = hosts.map(|host| Arc::new(serde_json::from_value(host).expect("a host")));
+        mark_movable(|| hosts.to_vec(), &Volumes::default(), cluster, &mut nodes);
+        let pvc = nodes["db-2"].pvc.as_ref().expect("has a PVC");
+        (pvc.schedulable_elsewhere, pvc.eligible_hosts)
+    };
+    let mut cluster = Arc::unwrap_or_clone(one_node_per_host());
+    cluster.node_selector = [("disk".to_owned(), "ssd".to_owned())].into();
+    cluster.architecture = Some("amd64".into());
+    assert_eq!(estimate(json!({}), &cluster), (true, 2));
+    for other in [
+        json!({"spec": {"unschedulable": true}}),
+        json!({"spec": {"taints": [{"key": "gpu", "effect": "NoSchedule"}]}}),
+        json!({"status": {"conditions": [{"type": "Ready", "status": "False"}]}}),
+        json!({"metadata": {"labels": {"disk": "hdd"}}}),
+        json!({"metadata": {"labels": {"kubernetes.io/arch": "arm64"}}}),
+    ] {
+        assert_eq!(estimate(other.clone(), &cluster), (false, 1), "{other}");
+    }
+    cluster.spread.hosts = standby_api::SpreadPolicy::Preferred;
+    assert_eq!(estimate(json!({}), &cluster).1, 0);
+}
+
+#[test]
 fn retained_pvc_of_a_group_gives_its_id_only_if_it_may_take_over() {
     for (component, expected) in [("node", Some("kept")), ("replica", None)] {
         let pvc = json!({"metadata": {"name": "db-eu-1",

@@ -218,6 +218,7 @@ pub(super) fn managed_port_fields(port: ServicePort) -> ServicePort {
 impl Prune for Node {
     fn prune(&mut self) {
         self.spec = self.spec.take().map(|spec| NodeSpec {
+            provider_id: spec.provider_id,
             taints: spec.taints,
             unschedulable: spec.unschedulable,
             ..NodeSpec::default()

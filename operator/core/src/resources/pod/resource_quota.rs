@@ -16,6 +16,16 @@ pub fn is_exceeded(refusal: &str) -> bool {
     refusal.contains("exceeded quota")
 }
 
+/// Whether `refusal` is about a quota whose usage is within its limits, so that it admits an object in
+/// place of an equal one.
+#[must_use]
+pub fn is_only_full(refusal: &str) -> bool {
+    let limited = amounts(refusal, "limited: ");
+    let mut used = amounts(refusal, "used: ").into_iter();
+    is_exceeded(refusal)
+        && used.all(|(resource, used)| limited.get(resource).is_none_or(|limit| used <= *limit))
+}
+
 /// Whether the quota in `refusal` admits the refused pod `new` once the pod `old` is gone. Amounts that cannot be
 /// read are no obstacle, because a pod that is refused after all gets its earlier spec back.
 #[must_use]

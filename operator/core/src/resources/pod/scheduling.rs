@@ -16,6 +16,26 @@ const HOST_TAINTS: [&str; 2] = [
     "node.kubernetes.io/unreachable",
 ];
 
+const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
+
+/// Whether `spread.hosts: Required` is in effect: nodes share a host only for lack of another.
+#[must_use]
+pub fn requires_host_spread(cluster: &ValidatedCluster) -> bool {
+    let mut given = cluster.scheduling.spread_constraints.iter();
+    cluster.spread.hosts == SpreadPolicy::Required
+        && given.all(|constraint| constraint.topology_key != LABEL_HOSTNAME)
+}
+
+/// Turns a pod's spread over hosts into a preference.
+pub fn allow_shared_host(pod: &mut Pod) {
+    let spec = pod.spec.get_or_insert_default();
+    for constraint in spec.topology_spread_constraints.iter_mut().flatten() {
+        if constraint.topology_key == LABEL_HOSTNAME {
+            "ScheduleAnyway".clone_into(&mut constraint.when_unsatisfiable);
+        }
+    }
+}
+
 /// Restricts a pod to the hosts that can attach its volume.
 ///
 /// The scheduler does this too, but its topology spread calculation counts hosts that the volume
@@ -83,7 +103,7 @@ pub(super) fn tolerations(cluster: &ValidatedCluster) -> Vec<Toleration> {
 /// The host label and the policy of each topology level.
 fn levels(cluster: &ValidatedCluster) -> [(&'static str, SpreadPolicy); 2] {
     [
-        ("kubernetes.io/hostname", cluster.spread.hosts),
+        (LABEL_HOSTNAME, cluster.spread.hosts),
         ("topology.kubernetes.io/zone", cluster.spread.zones),
     ]
 }

@@ -10,6 +10,7 @@
 mod availability;
 mod due;
 pub(crate) mod evacuation;
+pub(crate) mod separation;
 pub(crate) mod space;
 mod step;
 pub(crate) mod trial;

@@ -6,7 +6,7 @@ use super::availability::Serving;
 use super::due::{Cause, Due, due, is_due};
 use super::evacuation::Evacuation;
 use super::trial::Hold;
-use super::volumes;
+use super::{separation, volumes};
 use crate::model::Observation;
 use crate::spec::policy::MayMove;
 
@@ -246,7 +246,8 @@ pub(crate) fn demotion_reason(observation: &Observation, name: &str) -> Option<S
             Some(next) => {
                 (next.node == name && next.check(observation).is_ok()).then(|| next.why())
             }
-            None => volumes::demotion_reason(observation, name),
+            None => volumes::demotion_reason(observation, name)
+                .or_else(|| separation::demotion_reason(observation, name)),
         },
     }
 }

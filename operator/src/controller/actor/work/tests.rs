@@ -68,6 +68,7 @@ fn create_pod(node: &str) -> Action {
     Action::CreatePod {
         node: node.into(),
         revision: Revision::Desired,
+        may_share_host: false,
     }
 }
 

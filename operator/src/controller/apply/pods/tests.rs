@@ -79,7 +79,7 @@ async fn attempts(admit: fn(&Value) -> u16) -> (Result<(), String>, Vec<(bool, b
     let (context, writes) = api(ZONE, admit).await;
     let mut cluster = cluster();
     cluster.default_requests = [("cpu".to_owned(), Quantity("100m".into()))].into();
-    let result = create(&context, &cluster, "db-1", Revision::Desired).await;
+    let result = create(&context, &cluster, "db-1", Revision::Desired, false).await;
     let writes = writes.lock();
     for pod in writes.iter() {
         // Without this annotation, the planner would replace a pending pod again and again.
@@ -125,7 +125,7 @@ async fn a_pod_for_a_local_volume_is_protected_from_its_creation_unless_that_is_
     }
     let created = async |label, admit: fn(&Value) -> u16| {
         let (context, writes) = api(label, admit).await;
-        create(&context, &cluster(), "db-1", Revision::Desired)
+        create(&context, &cluster(), "db-1", Revision::Desired, false)
             .await
             .unwrap();
         writes.lock().pop().unwrap()
@@ -270,10 +270,39 @@ async fn a_refused_pod_is_created_from_the_other_spec() {
         let mut old = cluster();
         (current.image, old.image) = (desired.into(), healthy.into());
         current.history.last_healthy = Some(Box::new(old));
-        create(&context, &current, "db-1", revision).await.unwrap();
+        create(&context, &current, "db-1", revision, false)
+            .await
+            .unwrap();
         let mut images: Vec<Value> = writes.lock().iter().map(image).collect();
         images.dedup();
         // The first good one is a dry run.
         assert_eq!(images, ["refused", "good", "refused", "good"]);
+    }
+}
+
+#[tokio::test]
+async fn a_pod_records_its_eligible_hosts_and_shares_one_only_under_required() {
+    use standby_api::SpreadPolicy::{Exclusive, Required};
+    for (policy, may_share_host, eligible, unsatisfiable) in [
+        (Required, false, Some("1"), "DoNotSchedule"),
+        (Required, true, Some("1"), "ScheduleAnyway"),
+        (Exclusive, true, None, "DoNotSchedule"),
+    ] {
+        let (context, writes) = api(ZONE, |_| 200).await;
+        let mut cluster = cluster();
+        cluster.spread.hosts = policy;
+        let created = create(
+            &context,
+            &cluster,
+            "db-1",
+            Revision::Desired,
+            may_share_host,
+        );
+        created.await.unwrap();
+        let pod = &writes.lock()[0];
+        let recorded = &pod["metadata"]["annotations"]["standby.dev/eligible-hosts"];
+        assert_eq!(recorded.as_str(), eligible);
+        let constraint = &pod["spec"]["topologySpreadConstraints"][0];
+        assert_eq!(constraint["whenUnsatisfiable"], unsatisfiable);
     }
 }

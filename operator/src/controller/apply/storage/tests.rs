@@ -16,9 +16,21 @@ fn volume(phase: &str, size: &str) -> Value {
 }
 
 /// Replaces a working volume by one of 2Gi. A deletion that passes the check stops at the next read.
-async fn rebuild(named: bool, class: Option<Value>, volumes: Value) -> String {
-    let client = mock_client(move |method, uri, _| {
-        assert_eq!(*method, Method::GET);
+/// `refusal` is a kind whose dry run is refused, and the message.
+async fn rebuild(
+    named: bool,
+    class: Option<Value>,
+    volumes: Value,
+    refusal: Option<(&'static str, &'static str)>,
+) -> String {
+    let client = mock_client(move |method, uri, sent| {
+        if *method != Method::GET {
+            assert!(uri.contains("dryRun=All"), "{method} {uri}");
+            return Some(match refusal {
+                Some((kind, message)) if sent["kind"] == kind => (403, failure(403, message)),
+                _ => (409, failure(409, "AlreadyExists")),
+            });
+        }
         let list = |items| (200, json!({"metadata": {}, "items": items}));
         Some(match (uri.split('?').next()?.rsplit('/').next()?, &class) {
             ("disk", Some(class)) => (200, class.clone()),
@@ -60,7 +72,24 @@ async fn a_working_volume_stays_unless_another_can_be_had() {
         (true, None, useless(), "StorageClass disk does not exist"),
         (false, None, useless(), "no default StorageClass"),
     ] {
-        let outcome = Box::pin(rebuild(named, class, volumes)).await;
+        let outcome = Box::pin(rebuild(named, class, volumes, None)).await;
+        assert!(outcome.contains(expected), "{expected}: {outcome}");
+    }
+}
+
+#[tokio::test]
+async fn a_working_volume_stays_if_its_next_pvc_or_pod_would_be_refused() {
+    let full = "exceeded quota: q, requested: requests.storage=2Gi, used: requests.storage=6Gi, \
+                limited: requests.storage=6Gi";
+    let lowered = "exceeded quota: q, requested: requests.storage=2Gi, used: requests.storage=6Gi, \
+                   limited: requests.storage=5Gi";
+    for (refusal, expected) in [
+        (("PersistentVolumeClaim", full), "passed"),
+        (("PersistentVolumeClaim", lowered), lowered),
+        (("PersistentVolumeClaim", "a policy"), "a policy"),
+        (("Pod", "a policy"), "a policy"),
+    ] {
+        let outcome = Box::pin(rebuild(true, Some(class("csi")), json!([]), Some(refusal))).await;
         assert!(outcome.contains(expected), "{expected}: {outcome}");
     }
 }

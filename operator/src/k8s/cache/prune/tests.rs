@@ -67,3 +67,19 @@ fn every_kind_keeps_the_version_from_which_its_watch_continues() {
     ];
     assert_eq!(json!(versions), json!(vec!["7"; 6]));
 }
+
+#[test]
+fn a_cached_host_shows_whether_it_is_in_a_cloud() {
+    for (id, expected) in [
+        (Some("aws:///eu-west-1a/i-0123"), true),
+        (Some("hcloud://42"), true),
+        (Some("kind://docker/standby/standby-control-plane"), false),
+        (Some("k3s://laptop"), false),
+        (None, false),
+    ] {
+        let host = json!({"spec": {"providerID": id}});
+        let mut host: Node = serde_json::from_value(host).expect("a host");
+        host.prune();
+        assert_eq!(crate::k8s::host::is_in_cloud(&host), expected, "{id:?}");
+    }
+}
