@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Has a section for each release, oldest first, under a comment with its commit.
-const SURFACE: &str = "e2e/compat/released.txt";
+/// Names the release's commit. The file is read as text, because xtask must compile without that crate.
+const RELEASED: &str = "e2e/dist/src/released.rs";
 
 /// A new version of Go is required in all modules at once, and vetting them all takes too long for
 /// the default tier.
@@ -23,11 +23,14 @@ pub fn is_unchanged(root: &Path, directory: &Path) -> bool {
         git.output()
             .is_ok_and(|output| output.status.success() && output.stdout.is_empty())
     };
-    let surface = std::fs::read_to_string(root.join(SURFACE)).unwrap_or_default();
-    let mut comments = surface.lines().filter_map(|line| line.strip_prefix("# "));
-    let commit = comments.rfind(|text| text.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    commit.is_some_and(|commit| prints_nothing(&["diff", IGNORE_GO_VERSION, commit]))
+    let source = std::fs::read_to_string(root.join(RELEASED)).unwrap_or_default();
+    commit_in(&source).is_some_and(|commit| prints_nothing(&["diff", IGNORE_GO_VERSION, commit]))
         && prints_nothing(&["ls-files", "--others", "--exclude-standard"])
+}
+
+fn commit_in(source: &str) -> Option<&str> {
+    let (_, rest) = source.split_once("const COMMIT: &str = \"")?;
+    rest.split('"').next()
 }
 
 #[cfg(test)]

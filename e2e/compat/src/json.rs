@@ -4,8 +4,6 @@
 //! long as some object still has all of them, with the same types.
 
 use heck::{ToKebabCase, ToLowerCamelCase, ToSnakeCase};
-use proc_macro2::{Delimiter, TokenStream, TokenTree};
-use quote::ToTokens;
 use syn::{Attribute, Fields, Ident};
 
 use crate::Item;
@@ -67,34 +65,5 @@ fn json_type(ty: &syn::Type) -> String {
         (name, _) if source::is_number(name) => "number".to_owned(),
         // A struct or enum, which has an item of its own.
         _ => "value".to_owned(),
-    }
-}
-
-/// The objects that are written with `serde_json::json!`.
-pub fn literal(program: &str, source: &Source) -> Vec<Item> {
-    let mut objects = Vec::new();
-    for item in source.items() {
-        collect_objects(item.to_token_stream(), &mut objects);
-    }
-    let item = |keys| Item::new(format!("json {program} object")).with_all(keys);
-    objects.into_iter().map(item).collect()
-}
-
-/// Collects the keys of every `{ "key": ... }`, which is valid only inside `json!`.
-fn collect_objects(tokens: TokenStream, objects: &mut Vec<Vec<String>>) {
-    for token in tokens {
-        let TokenTree::Group(group) = token else {
-            continue;
-        };
-        let inside = Vec::from_iter(group.stream());
-        let keys: Vec<String> = inside
-            .windows(2)
-            .filter(|pair| matches!(&pair[1], TokenTree::Punct(mark) if mark.as_char() == ':'))
-            .filter_map(|pair| source::string_literal(&pair[0]))
-            .collect();
-        if group.delimiter() == Delimiter::Brace && !keys.is_empty() {
-            objects.push(keys);
-        }
-        collect_objects(group.stream(), objects);
     }
 }

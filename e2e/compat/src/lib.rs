@@ -1,5 +1,5 @@
-//! Lists the public surface of a checkout: everything that users' manifests, scripts, dashboards
-//! and programs can depend on. `tests/compat/released.rs` compares it with the releases.
+//! Lists the public surface of a checkout: everything that users' manifests, scripts and dashboards
+//! can depend on. `tests/released.rs` compares it with the last release.
 //!
 //! The surface is read from files rather than from built binaries, so that a release can be
 //! listed without compiling it.
@@ -8,7 +8,6 @@ mod cli;
 mod item;
 mod json;
 mod metrics;
-mod rust_api;
 mod schema;
 mod source;
 
@@ -41,26 +40,6 @@ const NODE: [&str; 8] = [
     "node/zeo/transfer/src",
 ];
 
-/// Each other program with a command line, and the directory of its source.
-const PROGRAMS: &[(&str, &str)] = &[
-    ("operator", "operator/src"),
-    ("plugin", "operator/kubectl/src"),
-    ("xtask", "xtask/src"),
-    // `cargo xtask` forwards its arguments to these.
-    ("xtask", "e2e/src"),
-    ("xtask", "e2e/bench/src"),
-    ("xtask", "e2e/dist/src"),
-    ("xtask demo --local", "e2e/demo/src"),
-    ("xtask sim", "operator/sim/src"),
-    ("xtask model", "operator/model/src"),
-];
-
-/// Programs, and the libraries that declare some of their flags.
-const SHARED_FLAGS: [(&str, &str); 2] = [
-    ("operator/kubectl/src", "node/zeo/transfer/src"),
-    ("e2e/bench/src", "e2e/src/interface.rs"),
-];
-
 /// The public surface of the checkout at `root`.
 pub fn surface(root: &Path) -> Result<Surface> {
     let read = |path: &str| Source::read(&root.join(path));
@@ -69,14 +48,6 @@ pub fn surface(root: &Path) -> Result<Surface> {
         items.extend(schema::helm_values(prefix, &root.join(chart))?);
     }
     items.extend(reasons());
-    items.extend(rust_api::items(&read("operator/api/src")?));
-    for (program, path) in PROGRAMS {
-        let mut source = read(path)?;
-        for (_, shared) in SHARED_FLAGS.iter().filter(|(user, _)| user == path) {
-            source.files.extend(read(shared)?.into_library_types());
-        }
-        items.extend(cli::items(program, &source)?);
-    }
     let mut node = Source { files: Vec::new() };
     for path in NODE {
         node.files.extend(read(path)?.files);
@@ -84,25 +55,22 @@ pub fn surface(root: &Path) -> Result<Surface> {
     items.extend(cli::items("node", &node)?);
     items.extend(metrics::items(&node));
     items.extend(json::derived("node", &node));
-    items.extend(metrics::items(&read("operator/src")?));
-    let plugin = read("operator/kubectl/src")?;
+    let operator = read("operator/src")?;
+    items.extend(cli::items("operator", &operator)?);
+    items.extend(metrics::items(&operator));
+    let mut plugin = read("operator/kubectl/src")?;
     items.extend(cli::exit_codes("plugin", &plugin));
     items.extend(json::derived("plugin", &plugin));
-    for path in [
-        "e2e/src",
-        "e2e/bench/src",
-        "e2e/workload/src",
-        "node/store/examples",
-    ] {
-        items.extend(json::derived("xtask", &read(path)?));
-    }
-    items.extend(json::literal("xtask sim", &read("operator/sim/src")?));
-    items.extend(json::literal("xtask model", &read("operator/model/src")?));
+    // This library declares some of the plugin's flags.
+    let transfer = read("node/zeo/transfer/src")?;
+    plugin.files.extend(transfer.into_library_types());
+    items.extend(cli::items("plugin", &plugin)?);
+    items.extend(shared_texts(root)?);
     Ok(items.into_iter().collect())
 }
 
 /// The parts of messages that one program recognizes in another, as `string shared "TEXT"` items.
-pub fn shared_texts(root: &Path) -> Result<Vec<Item>> {
+fn shared_texts(root: &Path) -> Result<Vec<Item>> {
     let source = Source::read(&root.join("node/core/src/texts.rs"))?;
     let texts = source.items().flat_map(source::string_constants);
     Ok(texts

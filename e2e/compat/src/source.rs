@@ -157,7 +157,7 @@ pub fn split_type(ty: &syn::Type) -> (String, Option<&syn::Type>) {
     }
 }
 
-pub fn string_literal(token: &TokenTree) -> Option<String> {
+fn string_literal(token: &TokenTree) -> Option<String> {
     let TokenTree::Literal(literal) = token else {
         return None;
     };

@@ -1,6 +1,13 @@
 use super::*;
 
 #[test]
+fn the_upgrade_tests_name_the_released_commit() {
+    let source = std::fs::read_to_string(crate::cargo::root().join(RELEASED)).unwrap();
+    let commit = commit_in(&source).unwrap();
+    assert!(u128::from_str_radix(commit, 16).is_ok(), "{commit}");
+}
+
+#[test]
 #[ignore = "needs git"]
 fn only_files_that_are_known_to_be_released_are_unchanged() {
     let root = tempfile::tempdir().unwrap();
@@ -21,13 +28,11 @@ fn only_files_that_are_known_to_be_released_are_unchanged() {
     git("init --quiet");
     git("add .");
     git("-c user.name=a -c user.email=a@example.org commit --quiet --no-gpg-sign -m release");
-    write(SURFACE, "# 14e06c0\n");
+    let release = |commit: &str| write(RELEASED, &format!("const COMMIT: &str = {commit:?};"));
+    release("322b914f");
     assert!(!is_same("same"), "the clone lacks that commit");
 
-    write(
-        SURFACE,
-        &format!("# 14e06c0\n# {}\n# Text\n", git("rev-parse HEAD")),
-    );
+    release(&git("rev-parse HEAD"));
     write("same/go.mod", "module same\n\ngo 1.27.0\n");
     write("edited/a", "new\n");
     write("extended/b", "");

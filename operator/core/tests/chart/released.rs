@@ -1,4 +1,4 @@
-//! The inputs that the released charts took must still give their objects and values.
+//! The inputs that the last release's charts took must still give their objects and values.
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -24,7 +24,7 @@ fn matches(object: &Value, line: &str) -> bool {
 
 #[test]
 #[ignore = "needs Helm"]
-fn offline_renderings_keep_what_each_release_gave() {
+fn offline_renderings_keep_what_the_last_release_gave() {
     for section in include_str!("released.txt").split("\n$ ").skip(1) {
         let (input, lines) = section.split_once('\n').unwrap();
         let command = format!("template db ../{input} --namespace=shop");
@@ -34,12 +34,9 @@ fn offline_renderings_keep_what_each_release_gave() {
         let objects: Vec<_> = documents
             .map(|document| Value::deserialize(document).unwrap())
             .collect();
-        for line in lines.lines().filter(|line| !line.starts_with('#')) {
-            let withdrawn = line.strip_prefix("! ");
-            let is_rendered = objects
-                .iter()
-                .any(|object| matches(object, withdrawn.unwrap_or(line)));
-            assert_eq!(is_rendered, withdrawn.is_none(), "{input}: {line}");
+        for line in lines.lines() {
+            let is_rendered = objects.iter().any(|object| matches(object, line));
+            assert!(is_rendered, "{input}: {line}");
         }
     }
 }
