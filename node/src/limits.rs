@@ -187,8 +187,6 @@ pub const MTU_PROBE_SMALL_MS: u64 = 300;
 /// Timeout for that of its full-sized packet, which the kernel retransmits meanwhile. Both timeouts
 /// must end well within the peer's [`HANDSHAKE_MS`].
 pub const MTU_PROBE_LARGE_MS: u64 = 1_000;
-/// How long an MTU probe then waits for the peer to close the connection.
-pub const MTU_PROBE_CLOSE_MS: u64 = 1_200;
 /// Maximum number of concurrent handshakes on each of the peer, control and feed ports. They do not
 /// count as sessions, and a further one evicts an older one.
 pub const HANDSHAKES_MAX: usize = 256;
@@ -199,7 +197,8 @@ pub const PROBE_CONNECTIONS_MAX: usize = 256;
 /// Timeout for a whole probe or metrics connection. The kubelet's own probe timeout is also a few
 /// seconds.
 pub const PROBE_CONNECTION_MS: u64 = 5_000;
-/// Maximum number of relays to which the node pushes its role. Further ones have to poll.
+/// Maximum number of relays to which the node pushes its role. Further ones get one report per
+/// connection.
 pub const ROLE_STREAMS_MAX: usize = 1_024;
 /// Those connections take at most the open file limit divided by this.
 pub const ROLE_STREAMS_FILES_DIVISOR: u64 = 16;

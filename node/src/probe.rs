@@ -17,9 +17,9 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use prometheus::{Encoder as _, Registry, TextEncoder};
-use standby_core::texts::readiness::{BEFORE_EPOCH, PRIMARY, STEPPED_DOWN};
+use standby_core::compat::ROLE_STREAM_HEADER;
 use standby_interface::{Role, RoleInfo, Slot, Slots, rate_limited};
-use standby_relay::report::{FEATURE_HEADER, PING};
+use standby_relay::report::PING;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -126,8 +126,8 @@ async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
     let info = probes.role.borrow().clone();
     let never_promoted = probes.shared.feed.never_promoted;
     let respond = |status, role: &str| {
-        let body = format!("{role}{BEFORE_EPOCH}{}\n", info.epoch);
-        (status, [FEATURE_HEADER], body)
+        let body = format!("{role}, epoch {}\n", info.epoch);
+        (status, [ROLE_STREAM_HEADER], body)
     };
     let ready = |role: &str| respond(StatusCode::OK, role);
     let not_ready = |role: &str| respond(StatusCode::SERVICE_UNAVAILABLE, role);
@@ -135,19 +135,17 @@ async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
         // Such a node exists to answer reads during a partition (V12).
         _ if never_promoted && probes.shared.is_readable() => ready("read-only copy"),
         _ if never_promoted => not_ready("read-only copy that has no data yet"),
-        Role::Primary => ready(PRIMARY),
+        Role::Primary => ready("primary"),
         Role::Follower if info.primary_alive && probes.shared.applied().0 == 0 => {
             not_ready("follower that has no data yet")
         }
         Role::Follower if info.primary_alive => ready("follower"),
         Role::Follower => not_ready("follower without a connection to its primary"),
-        Role::PrimaryWaiting => not_ready(&format!(
-            "{PRIMARY} that cannot serve yet: no synchronous standby is recorded, or its lease has \
-             not begun"
-        )),
-        Role::SteppedDown => not_ready(&format!(
-            "{PRIMARY} that has {STEPPED_DOWN}: waiting for the next view"
-        )),
+        Role::PrimaryWaiting => not_ready(
+            "primary that cannot serve yet: no synchronous standby is recorded, or its lease has \
+             not begun",
+        ),
+        Role::SteppedDown => not_ready("primary that has stepped down: waiting for the next view"),
         Role::Unassigned => not_ready("no role yet: waiting for the operator's view"),
     }
 }

@@ -80,14 +80,3 @@ pub mod zeo {
     /// Part of Standby's error for an imported transaction whose ID is not the newest.
     pub const TID_NOT_LATER: &str = "later than the last";
 }
-
-/// Parts of the body of a node's `/readyz`, from which a relay reads the role of a node that offers
-/// no role stream.
-pub mod readiness {
-    /// The start of the body if the node is the primary, even one that does not serve.
-    pub const PRIMARY: &str = "primary";
-    /// Part of the body if that primary has stepped down.
-    pub const STEPPED_DOWN: &str = "stepped down";
-    /// What precedes the epoch at the end of the body.
-    pub const BEFORE_EPOCH: &str = ", epoch ";
-}

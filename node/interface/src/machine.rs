@@ -38,10 +38,7 @@ pub trait SnapshotSource: Send {
     fn mark(&self) -> Option<u64> {
         None
     }
-    /// Lets the snapshot name parts of the state that are unreadable, instead of failing. Call it
-    /// before the first chunk, and only for a receiver with the feature `losses`.
-    fn allow_losses(&mut self) {}
-    /// The number of parts that the chunks so far name as lost.
+    /// The number of unreadable parts of the state that the chunks so far name as lost.
     fn losses(&self) -> u64 {
         0
     }

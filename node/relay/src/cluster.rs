@@ -136,14 +136,13 @@ impl Node {
     }
 
     fn cluster(&self) -> Option<&str> {
-        self.report.as_ref()?.cluster.as_deref()
+        Some(&self.report.as_ref()?.cluster)
     }
 
     fn record(&mut self, event: Event, now: Instant) {
         match event {
             Event::Reported(report) => {
-                let clusters = self.cluster().zip(report.cluster.as_deref());
-                if clusters.is_some_and(|(before, after)| before != after) {
+                if self.cluster().is_some_and(|last| last != report.cluster) {
                     self.reused_at = Some(now);
                 }
                 if self
@@ -426,23 +425,8 @@ impl Cluster {
     fn members(&self) -> impl Iterator<Item = (NodeAddress, &Node, &Report)> {
         self.nodes.iter().filter_map(|(address, node)| {
             let report = node.report.as_ref()?;
-            let is_member = match report.cluster {
-                Some(_) => self.has_our_id(node),
-                None => node.is_listed() && self.peers_confirm(*address),
-            };
-            is_member.then_some((*address, node, report))
+            self.has_our_id(node).then_some((*address, node, report))
         })
-    }
-
-    /// Whether the nodes that name their peers, if there are any, name this address. A polled node
-    /// does not say which cluster it belongs to.
-    fn peers_confirm(&self, address: NodeAddress) -> bool {
-        let mut lists = (self.nodes.values())
-            .filter(|node| node.is_reachable() && self.has_our_id(node))
-            .filter_map(|node| Some(&node.report.as_ref()?.nodes))
-            .filter(|peers| !peers.is_empty())
-            .peekable();
-        lists.peek().is_none() || lists.any(|peers| peers.contains(&address.ip))
     }
 
     fn has_successor(&self, node: &Node) -> bool {
@@ -451,8 +435,7 @@ impl Cluster {
         };
         self.members().any(|(_, _, other)| {
             let is_later = other.epoch > own.epoch || (other.epoch == own.epoch && !own.primary);
-            let is_same_process = own.run.is_some() && own.run == other.run;
-            other.primary && is_later && !is_same_process
+            other.primary && is_later && own.run != other.run
         })
     }
 }

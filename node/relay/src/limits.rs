@@ -45,7 +45,7 @@ pub const CONGESTED_AFTER: Duration = Duration::from_millis(100);
 
 /// Interval between pings to a node.
 pub const PING_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval between polls of a node that does not push its role, while connections are held.
+/// Interval between polls of a node that has no stream to spare, while connections are held.
 pub const POLL_INTERVAL_HOLDING: Duration = Duration::from_millis(25);
 /// Timeout for a node's reply, after which the relay dials it again. Clients are not affected.
 pub const REPLY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tokio_util::codec::{FramedRead, LinesCodec};
@@ -18,9 +18,7 @@ use crate::limits::{
     HOST_CHECK_TIMEOUT, MESSAGE_BYTES_MAX, PING_INTERVAL, POLL_INTERVAL_HOLDING, REDIAL_PAUSE,
     REPLY_TIMEOUT,
 };
-use crate::report::{
-    GRADUALLY, MEASURE, PING, READINESS_REQUEST, Readiness, Report, STARVED, STOPPING, WANTS_BYPASS,
-};
+use crate::report::{GRADUALLY, MEASURE, PING, Report, STARVED, STOPPING, WANTS_BYPASS};
 use crate::starvation::Stage;
 use crate::state::{Link, State};
 
@@ -67,7 +65,7 @@ impl Watcher {
         let mut failing = false;
         loop {
             let pings = self.link.last_answered();
-            let result = self.poll_or_stream().await;
+            let result = self.stream().await;
             failing &= self.link.last_answered() == pings;
             let Err(error) = result else {
                 self.until_next_poll().await;
@@ -80,28 +78,6 @@ impl Watcher {
             self.record(Event::Disconnected);
             sleep(REDIAL_PAUSE).await;
         }
-    }
-
-    async fn poll_or_stream(&self) -> io::Result<()> {
-        let ping = self.link.next_ping();
-        match timeout(REPLY_TIMEOUT, self.readiness()).await?? {
-            Readiness::Streams => self.stream().await,
-            Readiness::Polled(report) => {
-                self.record(Event::Reported(report));
-                self.link.ping_answered(ping);
-                Ok(())
-            }
-        }
-    }
-
-    async fn readiness(&self) -> io::Result<Readiness> {
-        let mut stream = TcpStream::connect(self.link.address.probe()).await?;
-        stream.write_all(READINESS_REQUEST).await?;
-        let mut stream = stream.take(MESSAGE_BYTES_MAX as u64);
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response).await?;
-        Readiness::parse(&response)
-            .ok_or_else(|| io::Error::other("the response to /readyz is not a Standby node's"))
     }
 
     async fn until_next_poll(&self) {

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use standby_control::v1;
 use standby_core::Epoch;
+use standby_core::compat;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
@@ -98,7 +99,7 @@ impl Session {
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.state.applying.running_ms()),
             syncing_ms: if_long(self.shared.log.syncing.running_ms()),
-            features: self.shared.setup.capabilities.features.clone(),
+            features: compat::FEATURES.map(str::to_owned).into(),
             level_max: self.shared.setup.capabilities.level_max,
             level: self.shared.level(),
             wants_level: self.shared.wanted_level(),

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{SinkExt as _, StreamExt as _};
 use standby_archive::Stamp;
-use standby_control::features;
 use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
 use standby_core::replica::Input;
 use standby_core::{Epoch, Index, LogOutline, Position};
@@ -144,10 +143,7 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
                     return Err("received a cursor that was not requested".into());
                 };
                 let apply_jobs = &self.context.node.apply_jobs;
-                let build = self.subscriber.as_ref().map(|(_, build)| build);
-                let allows_losses =
-                    build.is_some_and(|build| build.capabilities.has(features::LOSSES));
-                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes, allows_losses)?;
+                let snapshot = Snapshot::open(apply_jobs, at_least, cursor.bytes)?;
                 self.sending = Sending::Snapshot(snapshot);
                 Ok(())
             }

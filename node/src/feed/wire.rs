@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use standby_archive::Stamp;
 use standby_core::feed::{BaseInfo, Failure, FailureKind, Reply, Request, SourceState, Subscribe};
-use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View};
+use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View, compat};
 
 use self::schema::{
     WireAccepted, WireAnnounce, WireBaseInfo, WireHeartbeat, WireKind, WirePacket, WirePing,
@@ -95,7 +95,7 @@ fn introduction(cluster_id: &ClusterId, name: &str, build: &Build) -> WireSubscr
         cluster_id: cluster_id.0.clone(),
         name: name.to_owned(),
         interface: build.interface.clone(),
-        features: build.capabilities.features.clone(),
+        features: compat::FEATURES.map(str::to_owned).into(),
         level_max: build.capabilities.level_max,
         reads_stamps: build.reads_stamps,
         ..WireSubscribe::default()
@@ -302,7 +302,6 @@ fn decode_build(wire: &WireSubscribe) -> Build {
     Build {
         interface: printable(&wire.interface),
         capabilities: Capabilities {
-            features: wire.features.clone(),
             level_max: wire.level_max,
         },
         reads_stamps: wire.reads_stamps,

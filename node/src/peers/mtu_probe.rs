@@ -13,7 +13,7 @@
 //!
 //! The peer's kernel acknowledges, so a stopped or busy process loses nothing. No TLS handshake is
 //! completed, because a black hole could block that too. The two segments only begin a TLS record,
-//! whose rest every release awaits until its handshake timeout, and then closes without a warning.
+//! so the peer takes the end of the connection for a disconnect, and logs no warning.
 
 use std::io;
 use std::sync::Arc;
@@ -22,16 +22,14 @@ use std::time::Duration;
 use futures::future::join_all;
 use socket2::SockRef;
 use standby_store::volume::PeerAddress;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::PeerContext;
 use super::dialer::{Addresses, connect};
 use super::network::Tcp;
-use crate::limits::{
-    HANDSHAKE_MS, MTU_PROBE_CLOSE_MS, MTU_PROBE_EVERY_MS, MTU_PROBE_LARGE_MS, MTU_PROBE_SMALL_MS,
-};
+use crate::limits::{HANDSHAKE_MS, MTU_PROBE_EVERY_MS, MTU_PROBE_LARGE_MS, MTU_PROBE_SMALL_MS};
 use crate::pressure::{Endpoints, MtuOutcome, Sending};
 use crate::replication::{Command, Notification};
 
@@ -74,11 +72,7 @@ async fn probe<O>(context: &PeerContext<O>, peer: &PeerAddress) {
             .driver
             .send(Command::Notification(Notification::ReportNow));
     }
-    let Some(mut stream) = stream else { return };
-    // A release before 0.5.0 logs a warning if this side closes first.
-    let limit = Duration::from_millis(MTU_PROBE_CLOSE_MS);
-    let _ = timeout(limit, stream.read(&mut [0])).await;
-    if outcome != MtuOutcome::Arrived {
+    if let Some(stream) = stream.filter(|_| outcome != MtuOutcome::Arrived) {
         // Otherwise the kernel would keep retransmitting. This fails only on a closed connection.
         let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
     }

@@ -7,8 +7,8 @@ mod schema;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use standby_control::v1;
-use standby_core::ClusterId;
 use standby_core::forward::Message as Forward;
+use standby_core::{ClusterId, compat};
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
@@ -38,7 +38,7 @@ pub enum Packet {
     },
     /// The snapshot is complete.
     SnapshotEnd(Position),
-    /// Follower to primary: the reply to [`Extension::WantsCursor`].
+    /// Follower to primary: the reply to [`Message::SnapshotFollows`], which starts the snapshot.
     Cursor(Cursor),
     /// Primary to follower: what follows may use this format level.
     Level(u32),
@@ -46,17 +46,13 @@ pub enum Packet {
     Refused(String),
 }
 
-/// The fields of a message that the replica does not use, and that older builds ignore.
+/// The fields of a message that the replica does not use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Extension {
     /// In `Hello`: what the follower's build supports.
     Supports(Capabilities),
-    /// In `SnapshotFollows`: the snapshot starts once the follower has sent its cursor.
-    WantsCursor,
     /// In `HeartbeatReply`: the follower's applied index.
     Applied(Index),
-    /// In `Welcome`: the primary takes forwarded requests.
-    Forwarding,
     /// In forwarded commands: the format level that they may use.
     Level(u32),
 }
@@ -98,11 +94,10 @@ pub fn encode_extended(message: &Message, extension: Extension) -> Bytes {
     let mut kind = kind_of(message);
     match (&mut kind, extension) {
         (WireKind::Hello(hello), Extension::Supports(capabilities)) => {
-            (hello.features, hello.level_max) = (capabilities.features, capabilities.level_max);
+            hello.features = compat::FEATURES.map(str::to_owned).into();
+            hello.level_max = capabilities.level_max;
         }
-        (WireKind::SnapshotFollows(follows), Extension::WantsCursor) => follows.wants_cursor = true,
         (WireKind::HeartbeatReply(beat), Extension::Applied(index)) => beat.applied = Some(index.0),
-        (WireKind::Welcome(welcome), Extension::Forwarding) => welcome.forwarding = true,
         (WireKind::Forward(commands), Extension::Level(level)) => commands.level = level,
         (_, extension) => panic!("{extension:?} does not extend {message:?}"),
     }
@@ -120,11 +115,13 @@ fn kind_of(message: &Message) -> WireKind {
             epoch: epoch.0,
             start: Some((*start).into()),
             attempt: *attempt,
+            forwarding: compat::FORWARDING,
             ..WireWelcome::default()
         }),
         Message::SnapshotFollows { epoch, attempt } => WireKind::SnapshotFollows(WireWelcome {
             epoch: epoch.0,
             attempt: *attempt,
+            wants_cursor: compat::WANTS_CURSOR,
             ..WireWelcome::default()
         }),
         Message::ViewIs(view) => WireKind::ViewIs(view.into()),
@@ -260,25 +257,22 @@ fn beat(epoch: Epoch, sequence: u64, index: Index, stuck: Micros) -> WireBeat {
 
 /// Decodes a message.
 pub fn decode(bytes: Bytes) -> Result<Packet, WireError> {
-    let mut kind = WirePacket::decode(bytes)?
+    let kind = WirePacket::decode(bytes)?
         .kind
         .ok_or_else(|| missing("a known kind"))?;
-    let extension = take_extension(&mut kind);
+    let extension = extension_of(&kind);
     Ok(match (decode_kind(kind)?, extension) {
         (Packet::Core(message), Some(extension)) => Packet::Extended(message, extension),
         (packet, _) => packet,
     })
 }
 
-fn take_extension(kind: &mut WireKind) -> Option<Extension> {
+fn extension_of(kind: &WireKind) -> Option<Extension> {
     match kind {
         WireKind::Hello(hello) if hello.level_max > 0 => Some(Extension::Supports(Capabilities {
-            features: std::mem::take(&mut hello.features),
             level_max: hello.level_max,
         })),
-        WireKind::SnapshotFollows(follows) if follows.wants_cursor => Some(Extension::WantsCursor),
         WireKind::HeartbeatReply(beat) => beat.applied.map(Index).map(Extension::Applied),
-        WireKind::Welcome(welcome) if welcome.forwarding => Some(Extension::Forwarding),
         WireKind::Forward(commands) if commands.level > 0 => Some(Extension::Level(commands.level)),
         _ => None,
     }

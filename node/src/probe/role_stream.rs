@@ -142,8 +142,8 @@ impl RoleStreams {
         let synchronous = (self.sources.is_synchronous)();
         let is_readable = (self.sources.is_readable)();
         Report {
-            cluster: Some(self.sources.cluster_id.0.clone()),
-            run: Some(self.sources.run.clone()),
+            cluster: self.sources.cluster_id.0.clone(),
+            run: self.sources.run.clone(),
             epoch: info.epoch.0,
             primary: matches!(info.role, Role::Primary | Role::PrimaryWaiting),
             nodes: peers.map(|peer| peer.ip()).take(NODES_MAX).collect(),

@@ -1,14 +1,11 @@
 //! What a node's build supports, as listed in its reports and handshakes.
 
-use standby_control::features;
 use standby_interface::LEVEL_MAX;
 use standby_store::volume::FIRST_LEVEL;
 
-/// A node's optional features and its highest format level.
+/// What a node's build supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Capabilities {
-    /// Names from [`features`], and any that only a newer build knows.
-    pub features: Vec<String>,
     /// The highest format level that the node can read.
     pub level_max: u32,
 }
@@ -17,7 +14,6 @@ pub struct Capabilities {
 impl Default for Capabilities {
     fn default() -> Self {
         Self {
-            features: Vec::new(),
             level_max: FIRST_LEVEL,
         }
     }
@@ -27,28 +23,9 @@ impl Capabilities {
     /// The capabilities of this build.
     #[must_use]
     pub fn own() -> Self {
-        let features = [
-            features::LEVELS,
-            features::RESUMABLE_SNAPSHOT,
-            features::ZEO,
-            features::FEED,
-            features::ARCHIVE,
-            features::FORWARD,
-            features::SCRUB,
-            features::LOSSES,
-            features::MIRROR,
-            features::FALLBACK,
-        ];
         Self {
-            features: features.map(str::to_owned).into(),
             level_max: LEVEL_MAX,
         }
-    }
-
-    /// Whether the node names `feature`.
-    #[must_use]
-    pub fn has(&self, feature: &str) -> bool {
-        self.features.iter().any(|name| name == feature)
     }
 
     /// Checks that the node can read data of format `level`.

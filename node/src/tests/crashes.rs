@@ -88,7 +88,7 @@ fn nodes_reconnect_from_stored_addresses_after_a_full_restart() {
 
 /// Three nodes, of which the third needs a snapshot. Its link to the primary has a latency of
 /// `latency_ms`, so the transfer takes a while.
-pub fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
+fn cluster_needing_snapshot(seed: u64, latency_ms: u64) -> Cluster {
     let mut cluster = Cluster::of_three(seed, 3);
     cluster.kill(2);
     cluster.write_all(0, RELEASED_AFTER);

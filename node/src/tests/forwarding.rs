@@ -3,7 +3,6 @@
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use standby_control::features;
 use standby_core::forward::{Ticket, origin};
 use standby_core::replica::Input;
 use standby_etcd::command;
@@ -13,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::cluster::{Cluster, HEALED_MS};
 use crate::limits::PRUNE_EVERY_MS;
-use crate::replication::{Capabilities, Command, Notification};
+use crate::replication::{Command, Notification};
 
 type Barrier = oneshot::Receiver<Result<(), ReplicationError>>;
 
@@ -173,23 +172,6 @@ fn primary_stores_the_followers_level_before_it_appends_its_command() {
     forward_on(&mut cluster, &[2], 1);
     await_answers(&mut cluster);
     assert_eq!((cluster.acknowledged(), level(&cluster, 0)), (1, Some(2)));
-}
-
-#[test]
-fn older_primary_is_sent_no_requests() {
-    let mut cluster = Cluster::new(607, 2, 1..=5);
-    let mut older = Capabilities::own();
-    older.features.retain(|name| name != features::FORWARD);
-    cluster.install(0, older);
-    cluster.first(0);
-    cluster.pair(0, 1);
-    forward_on(&mut cluster, &[1], 1);
-    let barrier = begin_read(&cluster, 1);
-    let refused = ReplicationError::NotPrimary;
-    assert_eq!(await_read(&mut cluster, barrier), Err(refused.clone()));
-    await_answers(&mut cluster);
-    assert_eq!(cluster.failures, [refused]);
-    assert_eq!(commands(&cluster, 0), 0);
 }
 
 #[test]

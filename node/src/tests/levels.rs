@@ -6,10 +6,7 @@ use super::cluster::{Cluster, HEALED_MS};
 use crate::replication::{Capabilities, Command, Notification};
 
 fn older_build() -> Capabilities {
-    Capabilities {
-        level_max: 1,
-        ..Capabilities::own()
-    }
+    Capabilities { level_max: 1 }
 }
 
 /// A primary and a standby that support level 2, and a replica of the given build.
@@ -67,25 +64,23 @@ fn follower_stores_the_level_before_it_takes_later_entries() {
 
 #[test]
 fn follower_below_the_level_gets_nothing_until_it_is_upgraded() {
-    for (seed, build) in [(501, older_build()), (502, Capabilities::default())] {
-        let mut cluster = cluster_with(seed, build);
-        raise_on_primary(&mut cluster);
-        cluster.write_all(0, 5);
-        cluster.pass(1_500);
-        assert_eq!((commands(&cluster, 2), level(&cluster, 2)), (5, Some(1)));
-        assert_eq!(cluster.exits(2), 0);
-        let replica = cluster.status(2).expect("the node is running");
-        assert_ne!(
-            replica.primary_link.map(|link| link.state),
-            Some(LinkState::Up)
-        );
-        let peers = cluster.status(0).expect("the node is running").peers;
-        assert_eq!(peers.len(), 1, "only the standby: {peers:?}");
-        cluster.kill(2);
-        cluster.install(2, Capabilities::own());
-        cluster.start(2);
-        cluster.until("the replica", HEALED_MS, |now| commands(now, 2) == 10);
-        assert_eq!(level(&cluster, 2), Some(2));
-        cluster.check(0);
-    }
+    let mut cluster = cluster_with(501, older_build());
+    raise_on_primary(&mut cluster);
+    cluster.write_all(0, 5);
+    cluster.pass(1_500);
+    assert_eq!((commands(&cluster, 2), level(&cluster, 2)), (5, Some(1)));
+    assert_eq!(cluster.exits(2), 0);
+    let replica = cluster.status(2).expect("the node is running");
+    assert_ne!(
+        replica.primary_link.map(|link| link.state),
+        Some(LinkState::Up)
+    );
+    let peers = cluster.status(0).expect("the node is running").peers;
+    assert_eq!(peers.len(), 1, "only the standby: {peers:?}");
+    cluster.kill(2);
+    cluster.install(2, Capabilities::own());
+    cluster.start(2);
+    cluster.until("the replica", HEALED_MS, |now| commands(now, 2) == 10);
+    assert_eq!(level(&cluster, 2), Some(2));
+    cluster.check(0);
 }

@@ -6,8 +6,7 @@ use std::time::Duration;
 use standby_core::Index;
 
 use super::cluster::{Cluster, HEALED_MS};
-use super::crashes::{RELEASED_AFTER, cluster_needing_snapshot, wait_for_chunks};
-use crate::replication::Capabilities;
+use super::crashes::{RELEASED_AFTER, wait_for_chunks};
 
 /// Commands that the third node holds before it falls behind.
 const HELD: usize = 40;
@@ -141,16 +140,4 @@ fn interruption_after_the_state_was_discarded_restarts_the_process() {
     cluster.pair(1, 2);
     cluster.start(0);
     cluster.check(1);
-}
-
-#[test]
-fn follower_without_the_feature_is_not_asked_for_a_cursor() {
-    let mut cluster = cluster_needing_snapshot(405, 3);
-    cluster.install(2, Capabilities::default());
-    // The follower's state has a cursor, which the primary could not serve.
-    cluster.store(2).lock().resumable = true;
-    cluster.store(0).lock().bad_cursors = 1;
-    wait_for_restores(&mut cluster, 1);
-    assert_eq!(cluster.store(0).lock().bad_cursors, 1);
-    cluster.check(0);
 }

@@ -325,7 +325,6 @@ impl NodeProcess {
             ]);
         }
         if !self.ha_url().is_empty() {
-            // A variable instead of a flag, because tests also start builds that predate the port.
             command.env("STANDBY_HA_LISTEN", self.ha_address());
             command.env("STANDBY_MEMBER_LISTEN", self.member_address());
         }
@@ -338,7 +337,6 @@ impl NodeProcess {
             .args(["--control-listen", &self.control_address()])
             .args(["--probe-listen", &self.probe_address()])
             .args(self.never_promoted.then_some("--never-promote"))
-            // A variable instead of a flag, because tests also start builds that predate the feed.
             .env("STANDBY_FEED_LISTEN", self.feed_address())
             .args(&self.flags)
             .stdin(Stdio::null())

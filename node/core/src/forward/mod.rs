@@ -48,8 +48,7 @@ pub enum Refusal {
 pub enum Failure {
     /// The primary refused it; nothing was written.
     Refused(Refusal),
-    /// This node is never promoted, or the primary's build takes no forwarded requests; nothing was
-    /// written.
+    /// This node is never promoted; nothing was written.
     Unsupported,
     /// A snapshot replaced the log that would have shown whether it took effect.
     Unknown,

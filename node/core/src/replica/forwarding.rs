@@ -49,11 +49,7 @@ impl Replica {
         match (&self.role, self.connected) {
             (Role::Primary(primary), _) if !primary.stepped_down => Some(Route::Local),
             (Role::Follower(follower), Some(session)) if follower.matched => {
-                Some(if self.forwarding_offered == Some(session) {
-                    Route::Peer(session)
-                } else {
-                    Route::Unsupported
-                })
+                Some(Route::Peer(session))
             }
             _ => None,
         }

@@ -139,8 +139,6 @@ pub enum Input {
     Read(ReadTicket),
     /// A linearizable read in any role. The primary is asked for its commit index.
     ForwardRead(ReadTicket),
-    /// The primary on this connection takes forwarded requests. Precedes its `Welcome`.
-    ForwardingOffered(SessionId),
     /// An event of the feed. Ignored unless the node is never promoted.
     Feed(feed::Input),
     /// Time passed.
@@ -272,8 +270,6 @@ pub struct Replica {
     last_clock: Option<(Epoch, Micros)>,
     /// The requests that this node forwards. They outlive its roles.
     outbox: Outbox,
-    /// The last connection to a primary that takes forwarded requests.
-    forwarding_offered: Option<SessionId>,
     role: Role,
     outputs: Vec<Output>,
     /// The rule that a mutation test breaks on purpose.
@@ -293,7 +289,6 @@ impl Replica {
     fn idle(start: Start, now: Micros) -> Self {
         Self {
             outbox: Outbox::new(origin::run_id(&start.node, &start.run)),
-            forwarding_offered: None,
             cluster_id: start.cluster_id,
             node: start.node,
             run: start.run,
@@ -356,11 +351,8 @@ impl Replica {
             Input::Released(index) => self.log.release_through(index),
             Input::Read(ticket) => self.on_read(ticket),
             Input::ForwardRead(ticket) => self.outbox.add_read(ticket),
-            Input::ForwardingOffered(session) if self.connected == Some(session) => {
-                self.forwarding_offered = Some(session);
-            }
             Input::Feed(input) => self.on_feed(input),
-            Input::ForwardingOffered(_) | Input::Tick => {}
+            Input::Tick => {}
         }
         self.tick();
     }

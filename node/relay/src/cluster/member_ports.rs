@@ -190,7 +190,7 @@ impl Cluster {
 
     /// The port to bind to `node`, unless its process has one at any of its addresses.
     fn free_port_for(&self, node: NodeAddress) -> Option<usize> {
-        let run = |address| self.nodes.get(&address)?.report.as_ref()?.run.as_ref();
+        let run = |address| Some(&self.nodes.get(&address)?.report.as_ref()?.run);
         if self.bindings().any(|(bound, _)| run(bound) == run(node)) {
             return None;
         }

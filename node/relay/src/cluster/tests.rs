@@ -16,8 +16,8 @@ fn address(node: u8) -> NodeAddress {
 
 fn report(node: u8, epoch: u64, primary: bool) -> Report {
     Report {
-        cluster: Some("ours".to_owned()),
-        run: Some(format!("run-{node}")),
+        cluster: "ours".to_owned(),
+        run: format!("run-{node}"),
         epoch,
         primary,
         ..Report::default()
@@ -26,16 +26,8 @@ fn report(node: u8, epoch: u64, primary: bool) -> Report {
 
 fn foreign_primary() -> Report {
     Report {
-        cluster: Some("theirs".to_owned()),
+        cluster: "theirs".to_owned(),
         ..report(99, 1_000, true)
-    }
-}
-
-fn polled(epoch: u64, primary: bool) -> Report {
-    Report {
-        epoch,
-        primary,
-        ..Report::default()
     }
 }
 
@@ -300,22 +292,6 @@ fn a_given_id_is_never_replaced() {
     (1..=3).for_each(|node| f.report(node, foreign_primary()));
     assert_eq!(f.cluster.primary(), None);
     f.role(2, 5, true);
-    assert_eq!(f.cluster.primary(), Some(address(2)));
-}
-
-#[test]
-fn polled_nodes_count_unless_the_others_do_not_know_them() {
-    let mut f = Fixture::resolved(Some("ours"));
-    f.report(1, polled(5, true));
-    assert_eq!(f.cluster.primary(), Some(address(1)));
-    f.pass(1_000);
-    f.report(2, polled(6, true));
-    assert_eq!(f.reset(1), Some(Reset::Replaced));
-    f.report(3, naming(report(3, 6, false), &[1, 2, 3]));
-    assert_eq!(f.cluster.primary(), Some(address(2)));
-
-    f.report(3, naming(report(3, 6, false), &[2, 3]));
-    f.report(1, polled(1_000, true));
     assert_eq!(f.cluster.primary(), Some(address(2)));
 }
 

@@ -98,8 +98,8 @@ async fn connect(zeo: &mut Zeo<impl Primary>) -> Result<(Client, Remote)> {
     };
     let mut client = Client::over(socket, &options).await?;
     let remote = Remote::describe(&mut client).await?;
-    if !remote.has_history_status {
-        let why = "the primary is of a release that cannot rewind; upgrade it";
+    if !remote.is_extended() {
+        let why = "the server is not a Standby node, so it cannot rewind";
         return Err(Error::Refused(why.to_owned()));
     }
     Ok((client, remote))

@@ -5,7 +5,8 @@ use std::time::Duration;
 use standby_archive::{Base, Range};
 use standby_control::archive::SOURCE_UNREACHABLE;
 use standby_control::session::NodeSession;
-use standby_control::{features, v1};
+use standby_control::v1;
+use standby_core::compat;
 use standby_core::feed::{Source, SourceKind};
 use standby_interface::LEVEL_MAX;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -64,7 +65,7 @@ impl Archiver {
             cluster_id: self.cluster_id().0,
             run: self.run.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            features: vec![features::ARCHIVE.to_owned()],
+            features: compat::FEATURES.map(str::to_owned).into(),
             level_max: LEVEL_MAX,
             refused: refused.to_owned(),
             archive: Some(report(&self.state.borrow(), self.clock.now().unix_ms)),

@@ -1,6 +1,5 @@
 //! Tests of a session's replies, with a replica that only answers status queries.
 
-use standby_control::features;
 use standby_control::session::OperatorSession;
 use standby_core::replica::{PeerStatus, Status};
 use standby_core::{Entry, Index, Micros, Position, View};
@@ -112,19 +111,7 @@ async fn execute_all(
 #[tokio::test]
 async fn report_lists_capabilities_and_lag() {
     let (report, _) = execute(Some(v1::order::Order::Ping(v1::Ping {}))).await;
-    let expected = [
-        features::LEVELS,
-        features::RESUMABLE_SNAPSHOT,
-        features::ZEO,
-        features::FEED,
-        features::ARCHIVE,
-        features::FORWARD,
-        features::SCRUB,
-        features::LOSSES,
-        features::MIRROR,
-        features::FALLBACK,
-    ];
-    assert_eq!(report.features, expected);
+    assert_eq!(report.features, standby_core::compat::FEATURES);
     assert_eq!((report.level, report.level_max), (1, 2));
     assert_eq!(report.peers[0].lag_bytes, frame_bytes(100_000) as u64);
     assert_eq!(report.refused, "");

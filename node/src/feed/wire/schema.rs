@@ -1,5 +1,5 @@
 //! The protobuf schema of feed messages. An older build ignores a new field, but closes the
-//! connection on a new kind, so a new kind needs a feature.
+//! connection on a new kind, so send one only to a peer that is known to read it.
 
 use standby_control::v1;
 

@@ -156,16 +156,13 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
                     return Ok(());
                 }
             }
-            (&Message::SnapshotFollows { attempt, .. }, Some(Extension::WantsCursor)) => {
+            (&Message::SnapshotFollows { attempt, .. }, _) => {
                 let link = self.link.clone();
                 self.apply_job(ApplyJob::SendCursor { attempt, link })?;
             }
             (_, Some(Extension::Applied(index))) => {
                 let applied = Notification::PeerApplied(self.session, index);
                 self.command(Command::Notification(applied))?;
-            }
-            (_, Some(Extension::Forwarding)) => {
-                self.command(Command::Input(Input::ForwardingOffered(self.session)))?;
             }
             // The operator's push may have reached the follower first.
             (_, Some(Extension::Level(level))) if level > self.context.shared.level() => {

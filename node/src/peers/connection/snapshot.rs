@@ -21,10 +21,7 @@ pub(crate) enum Snapshot {
     AwaitingCursor {
         at_least: Index,
     },
-    Opening {
-        source: oneshot::Receiver<Box<dyn SnapshotSource>>,
-        allows_losses: bool,
-    },
+    Opening(oneshot::Receiver<Box<dyn SnapshotSource>>),
     /// Chunks are read in the background, so that a slow disk does not delay heartbeats.
     Reading {
         chunk: oneshot::Receiver<ChunkRead>,
@@ -49,7 +46,6 @@ impl Snapshot {
         apply_jobs: &mpsc::UnboundedSender<ApplyJob<O>>,
         at_least: Index,
         cursor: Bytes,
-        allows_losses: bool,
     ) -> Result<Self, CloseReason> {
         let (reply, source) = oneshot::channel();
         let request = SnapshotRequest {
@@ -59,10 +55,7 @@ impl Snapshot {
         };
         let sent = apply_jobs.send(ApplyJob::Snapshot(request));
         sent.map_err(|_| SHUTTING_DOWN)?;
-        Ok(Self::Opening {
-            source,
-            allows_losses,
-        })
+        Ok(Self::Opening(source))
     }
 
     pub(super) fn has_begun(&self) -> bool {
@@ -73,14 +66,8 @@ impl Snapshot {
     pub(crate) async fn advance(&mut self) -> Result<Progress, CloseReason> {
         match self {
             Self::AwaitingCursor { .. } => std::future::pending().await,
-            Self::Opening {
-                source,
-                allows_losses,
-            } => {
-                let mut source = source.await.map_err(|_| "cannot open a snapshot")?;
-                if *allows_losses {
-                    source.allow_losses();
-                }
+            Self::Opening(source) => {
+                let source = source.await.map_err(|_| "cannot open a snapshot")?;
                 let opened = Progress::Opened(source.position(), source.mark());
                 *self = Self::read(source, true);
                 Ok(opened)

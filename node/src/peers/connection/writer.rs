@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::SinkExt;
-use standby_control::features;
 use standby_core::{Epoch, Index, Message, Position, forward};
 use standby_store::volume::FIRST_LEVEL;
 use tokio::io::AsyncWrite;
@@ -136,11 +135,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             }
             PeerLink::Snapshot { at_least } => {
                 self.stream = None;
-                self.snapshot = Some(if self.follower_has(features::RESUMABLE_SNAPSHOT) {
-                    Snapshot::AwaitingCursor { at_least }
-                } else {
-                    Snapshot::open(&self.context.apply_jobs, at_least, Bytes::new(), false)?
-                });
+                self.snapshot = Some(Snapshot::AwaitingCursor { at_least });
             }
             PeerLink::PeerSupports(capabilities) => self.follower = Some(capabilities),
             PeerLink::SendCursor(cursor) => {
@@ -157,12 +152,6 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         Ok(true)
     }
 
-    fn follower_has(&self, feature: &str) -> bool {
-        self.follower
-            .as_ref()
-            .is_some_and(|follower| follower.has(feature))
-    }
-
     /// Sends one of the replica's messages, with its extension.
     async fn send(&mut self, message: &Message) -> Result<(), CloseReason> {
         let shared = &self.context.shared;
@@ -172,11 +161,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             Message::HeartbeatReply { .. } => Some(Extension::Applied(shared.applied())),
             Message::SnapshotFollows { attempt, .. } => {
                 self.announced = *attempt;
-                let resumes = self.follower_has(features::RESUMABLE_SNAPSHOT);
-                resumes.then_some(Extension::WantsCursor)
-            }
-            Message::Welcome { .. } if shared.setup.capabilities.has(features::FORWARD) => {
-                Some(Extension::Forwarding)
+                None
             }
             Message::Forward(forward::Message::Commands { .. }) => {
                 Some(Extension::Level(shared.level()))
@@ -200,10 +185,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         let level = self.context.shared.level();
         if let Err(unsupported) = follower.check_level(level) {
             let reason = warn(&self.context.shared, format!("a follower: {unsupported}"));
-            if follower.has(features::LEVELS) {
-                let refusal = wire::encode_refusal(unsupported.to_string());
-                self.sink.send(refusal).await?;
-            }
+            let refusal = wire::encode_refusal(unsupported.to_string());
+            self.sink.send(refusal).await?;
             return Err(reason);
         }
         if level > self.sent_level && (self.stream.is_some() || self.snapshot.is_some()) {
@@ -220,8 +203,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             && cursor.attempt == self.announced
         {
             let jobs = &self.context.apply_jobs;
-            let allows_losses = self.follower_has(features::LOSSES);
-            self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes, allows_losses)?);
+            self.snapshot = Some(Snapshot::open(jobs, at_least, cursor.bytes)?);
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! The encoding of forwarded requests and their replies. A follower sends them only to a primary
-//! whose `Welcome` offered forwarding, and a primary only replies.
+//! The encoding of forwarded requests and their replies. A follower sends them, and a primary only
+//! replies.
 
 use standby_core::forward::{Command, Message, Refusal, Ticket};
 use standby_core::{Epoch, Index};

@@ -1,5 +1,6 @@
 //! The protobuf schema of peer messages. An older build ignores a new field, but closes the
-//! connection on a new kind, so a new kind needs a feature. Tags from 64 belong to the feed.
+//! connection on a new kind, so send one only to a peer that is known to read it. Tags from 64
+//! belong to the feed.
 
 use bytes::Bytes;
 use standby_control::v1;
@@ -35,7 +36,6 @@ pub(super) struct WireHello {
     pub attempt: u64,
     #[prost(string, repeated, tag = "10")]
     pub features: Vec<String>,
-    /// Zero if the build predates this field and `features`.
     #[prost(uint32, tag = "11")]
     pub level_max: u32,
 }

@@ -182,26 +182,16 @@ fn extensions_keep_their_encoding() {
         damaged: false,
         attempt: 1,
     });
-    let supports = Extension::Supports(Capabilities {
-        features: vec!["future".into()],
-        level_max: 2,
-    });
+    let supports = Extension::Supports(Capabilities { level_max: 2 });
+    let listed = b"\x52\x06levels\x52\x12resumable-snapshot\x52\x03zeo\x52\x04feed\x52\x07archive\
+        \x52\x07forward\x52\x05scrub\x52\x06losses\x52\x06mirror\x52\x08fallback\
+        \x52\x0eforced-cutover\x58\x02";
     let reply = Message::HeartbeatReply {
         epoch,
         sequence: 4,
         durable: Index(9),
     };
-    let cases: [(_, _, &[u8], &[u8]); 5] = [
-        (
-            Message::Welcome {
-                epoch,
-                start: Position::START,
-                attempt: 1,
-            },
-            Extension::Forwarding,
-            b"\x12\x06\x08\x03\x12\x00\x18\x01",
-            b"\x28\x01",
-        ),
+    let cases: [(_, _, &[u8], &[u8]); 3] = [
         (
             forwarded(Bytes::from_static(b"x")),
             Extension::Level(2),
@@ -212,13 +202,7 @@ fn extensions_keep_their_encoding() {
             hello,
             supports,
             b"\x0a\x11\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01",
-            b"\x52\x06future\x58\x02",
-        ),
-        (
-            Message::SnapshotFollows { epoch, attempt: 1 },
-            Extension::WantsCursor,
-            b"\x1a\x04\x08\x03\x18\x01",
-            b"\x20\x01",
+            listed,
         ),
         (
             reply,
@@ -236,6 +220,21 @@ fn extensions_keep_their_encoding() {
             other => panic!("{message:?} decoded as {other:?}"),
         }
     }
+}
+
+#[test]
+fn a_primary_sets_the_flags_that_0_9_0_checks() {
+    let (epoch, start, attempt) = (Epoch(3), Position::START, 1);
+    let welcome = Message::Welcome {
+        epoch,
+        start,
+        attempt,
+    };
+    let forwarding = b"\x12\x08\x08\x03\x12\x00\x18\x01\x28\x01";
+    assert_eq!(encode(&welcome), forwarding[..]);
+    let follows = Message::SnapshotFollows { epoch, attempt };
+    let wants_cursor = b"\x1a\x06\x08\x03\x18\x01\x20\x01";
+    assert_eq!(encode(&follows), wants_cursor[..]);
 }
 
 #[test]

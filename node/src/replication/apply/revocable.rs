@@ -59,12 +59,6 @@ impl SnapshotSource for Revocable {
         Some(self.mark)
     }
 
-    fn allow_losses(&mut self) {
-        if let Some(source) = &mut *self.slot.lock() {
-            source.allow_losses();
-        }
-    }
-
     fn losses(&self) -> u64 {
         self.losses
     }

@@ -298,10 +298,7 @@ fn level_is_published_only_once_it_is_stored_with_a_view() {
     thread.take(LogJob::RaiseLevel(3));
     thread.take(LogJob::RaiseLevel(2));
     assert_eq!(thread.shared.level(), 3);
-    let build = |level_max| crate::replication::Capabilities {
-        level_max,
-        ..Default::default()
-    };
+    let build = |level_max| crate::replication::Capabilities { level_max };
     let load = |level_max| crate::state::recovery::load_level(&thread.volume, &build(level_max));
     assert_eq!(load(3).ok(), Some(3));
     let refusal = format!("{:#}", load(2).expect_err("the build is too old"));

@@ -27,8 +27,10 @@ pub(super) trait Record: Serialize + DeserializeOwned {
     /// The format versions that this build reads.
     const VERSIONS: RangeInclusive<u32>;
 
-    /// The oldest format version that can hold this value, so that older builds read what they can.
-    fn version(&self) -> u32;
+    /// The format version of this value.
+    fn version(&self) -> u32 {
+        *Self::VERSIONS.end()
+    }
 }
 
 /// Whether `name` is a temporary file left by an interrupted replacement.

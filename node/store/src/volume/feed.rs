@@ -58,10 +58,6 @@ pub struct StoredFeed {
 impl Record for StoredFeed {
     const MAGIC: &'static str = "standby-feed";
     const VERSIONS: RangeInclusive<u32> = 1..=1;
-
-    fn version(&self) -> u32 {
-        1
-    }
 }
 
 impl Volume {

@@ -28,10 +28,6 @@ pub enum Restore {
 impl Record for Restore {
     const MAGIC: &'static str = "standby-restore";
     const VERSIONS: RangeInclusive<u32> = 1..=1;
-
-    fn version(&self) -> u32 {
-        1
-    }
 }
 
 impl Volume {

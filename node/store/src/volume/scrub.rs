@@ -81,10 +81,6 @@ pub struct ScrubFinding {
 impl Record for StoredScrub {
     const MAGIC: &'static str = "standby-scrub";
     const VERSIONS: RangeInclusive<u32> = 1..=1;
-
-    fn version(&self) -> u32 {
-        1
-    }
 }
 
 /// A volume's scrub file. It is independent of the other files, so another thread may own it.

@@ -21,7 +21,7 @@ pub struct PeerAddress {
     pub peer: String,
     /// URL for clients.
     pub client_url: String,
-    /// URL of the HA port; empty if there is none. Builds that predate it ignore it.
+    /// URL of the HA port; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub ha_url: String,
 }
@@ -45,8 +45,7 @@ pub(super) struct State {
     view: View,
     peers: Vec<PeerAddress>,
     client_url: String,
-    /// The format level, if it is above the first. Only version 3 has it, so that a build that
-    /// predates levels refuses the volume before it opens the log.
+    /// The format level. Only version 3 has it; version 2 is read, but never written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     level: Option<u32>,
 }
@@ -66,7 +65,7 @@ impl State {
             view: stored.view,
             peers: stored.peers,
             client_url: stored.client_url,
-            level: (level > FIRST_LEVEL).then_some(level),
+            level: Some(level),
         }
     }
 

@@ -256,7 +256,7 @@ fn files(dir: &Path) -> BTreeSet<(std::ffi::OsString, Vec<u8>)> {
 }
 
 #[test]
-fn etcd_volume_at_the_first_level_keeps_the_oldest_formats() {
+fn etcd_volume_names_no_interface_and_stores_even_the_first_level() {
     let dir = tempfile::tempdir().unwrap();
     let mut volume = open_volume(dir.path(), "db-1", "etcd").unwrap();
     volume.raise_level(1);
@@ -264,8 +264,8 @@ fn etcd_volume_at_the_first_level_keeps_the_oldest_formats() {
     let text = |name| fs::read_to_string(dir.path().join(name)).unwrap();
     assert!(text("identity").starts_with("standby-identity 1 "));
     assert!(!text("identity").contains("interface"));
-    assert!(text("state").starts_with("standby-state 2 "));
-    assert!(!text("state").contains("level"));
+    assert!(text("state").starts_with("standby-state 3 "));
+    assert_eq!(volume.load_level().unwrap(), 1);
 }
 
 #[test]

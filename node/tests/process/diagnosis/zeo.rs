@@ -106,7 +106,7 @@ async fn conflicts_and_holders_of_the_lock_are_logged_and_counted() {
         report = zeo::top(&mut observer, &query) => report,
         never = load => never,
     };
-    let report = Report::merge(&[report.expect("counted").expect("supported")], 10);
+    let report = Report::merge(&[report.expect("counted")], 10);
     let noisy = &report.clients.rows[0];
     assert_eq!(noisy.user.as_deref(), Some("zope-1"));
     assert!(noisy.load.micros >= 100_000 && noisy.load.received_bytes > 0);

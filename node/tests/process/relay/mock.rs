@@ -1,19 +1,19 @@
-//! A primary whose client port the test serves itself. It is polled, like version 0.1.0.
+//! A primary whose client port the test serves itself. It sends one report per connection, like a node
+//! that has no role stream to spare.
 
 use std::io::ErrorKind;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use socket2::{SockFilter, SockRef};
+use standby_relay::report::Report;
 use standby_testkit::{Relay, free_port};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use crate::support::binary;
 use crate::zeo::client::TIMEOUT;
-
-const READY: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 17\r\n\r\nprimary, epoch 2\n";
 
 pub struct MockNode {
     clients: TcpListener,
@@ -80,13 +80,18 @@ pub fn drop_packets(socket: &impl AsFd) {
 }
 
 async fn answer_probe(mut stream: TcpStream) -> std::io::Result<()> {
-    let mut lines = BufReader::new(&mut stream).lines();
-    while lines
-        .next_line()
-        .await?
-        .is_some_and(|line| !line.is_empty())
-    {}
-    stream.write_all(READY).await
+    if stream.read(&mut [0; 64]).await? == 0 {
+        return Ok(());
+    }
+    let report = Report {
+        cluster: "mock".to_owned(),
+        epoch: 2,
+        primary: true,
+        reply: true,
+        ..Report::default()
+    };
+    let line = serde_json::to_string(&report)? + "\n";
+    stream.write_all(line.as_bytes()).await
 }
 
 /// Connects to the relay and sends one byte.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use standby_core::compat::ZEO_CALLS;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Reader, StoreError};
 
@@ -78,10 +79,9 @@ impl Connection {
         let extras = [
             ("packed", info.packed.into()),
             ("importing", self.shared.is_importing().into()),
-            ("top", true.into()),
-            ("history_status", true.into()),
             ("private_blobs", has_private_blobs.into()),
         ];
+        let extras = (extras.into_iter()).chain(ZEO_CALLS.map(|call| (call, true.into())));
         let fields = [
             ("length", info.objects.into()),
             ("size", info.bytes.into()),
@@ -90,11 +90,7 @@ impl Connection {
             ("supports_record_iternext", true.into()),
             ("interfaces", Value::Tuple(interfaces.collect())),
         ];
-        Value::dict(
-            fields
-                .into_iter()
-                .chain(extras.into_iter().filter(|_| extended)),
-        )
+        Value::dict(fields.into_iter().chain(extras.filter(|_| extended)))
     }
 
     pub(super) fn set_label(&mut self, args: Arguments<'_>) {

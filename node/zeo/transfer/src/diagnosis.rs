@@ -150,14 +150,11 @@ fn during_scan(error: TransferError) -> TransferError {
     }
 }
 
-/// Counts the load of the client's node, on both its ports. `None` if the node is too old for that.
-pub async fn top(client: &mut Client, query: &Query) -> Result<Option<Report>, TransferError> {
-    if !Remote::describe(client).await?.has_top {
-        return Ok(None);
-    }
+/// Counts the load of the client's node, on both its ports.
+pub async fn top(client: &mut Client, query: &Query) -> Result<Report, TransferError> {
     client.set_timeout(query.duration + TIMEOUT);
     let millis = u64::try_from(query.duration.as_millis()).unwrap_or(u64::MAX);
     let reply = client.call("top", (millis, &query.grouping.prefix)).await?;
     let report = |reply: &Value| serde_json::from_str(reply.as_str()?).ok();
-    Ok(Some(parse(&reply, report)?))
+    Ok(parse(&reply, report)?)
 }

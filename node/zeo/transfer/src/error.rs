@@ -112,7 +112,7 @@ pub enum TransferError {
     #[error(
         "cannot renumber the transactions: an earlier revision of the blob {} would get its name, and \
          replace it if the server uses this directory. Import into a cluster, or into a new node without \
-         --zeo-blob-dir, of version 0.6.0 or later",
+         --zeo-blob-dir",
         .0.display()
     )]
     RenumberedBlobCollides(PathBuf),
@@ -184,7 +184,7 @@ pub enum TransferError {
     #[error("the database was packed during the scan; run the command again")]
     PackedDuringScan,
     /// The server has only ZEO's own calls.
-    #[error("the server does not support {0}, which needs Standby 0.2.0 or later")]
+    #[error("the server does not support {0}, which needs a Standby node")]
     Unsupported(&'static str),
     /// The target of an import has other transactions.
     #[error(

@@ -1,5 +1,4 @@
-//! What a server says about its database and its blobs. `runzeo` and nodes before 0.2.0 have only
-//! ZEO's own calls.
+//! What a server says about its database and its blobs. `runzeo` has only ZEO's own calls.
 
 use std::io::{self, Write};
 
@@ -13,7 +12,6 @@ use crate::{Client, ClientError};
 
 /// A server's description of its database.
 #[derive(Clone, Copy)]
-#[allow(clippy::struct_excessive_bools, reason = "independent features")]
 pub struct Remote {
     /// The size of the database in bytes.
     pub size: u64,
@@ -23,9 +21,6 @@ pub struct Remote {
     pub(crate) has_blobs: bool,
     /// Whether its blobs are known to be in its own data directory, and so not in an import's source.
     pub(crate) has_private_blobs: bool,
-    pub(crate) has_top: bool,
-    /// Whether the server has the call `history_status`.
-    pub has_history_status: bool,
 }
 
 /// The blob of a revision on the server.
@@ -77,12 +72,12 @@ impl Remote {
             packed: info.get("packed").and_then(Value::as_tid),
             has_blobs: names.any(|name| name == "IBlobStorage"),
             has_private_blobs: info.get("private_blobs").is_some_and(Value::is_true),
-            has_top: info.get("top").is_some_and(Value::is_true),
-            has_history_status: info.get("history_status").is_some_and(Value::is_true),
         })
     }
 
-    pub(crate) fn is_extended(&self) -> bool {
+    /// Whether the server is a Standby node, which has more than ZEO's own calls.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
         self.packed.is_some()
     }
 
@@ -124,7 +119,7 @@ impl Remote {
         Ok(found.into_iter().map(|(state, _)| state).collect())
     }
 
-    /// Like [`Remote::blobs`], with the CRC-32C of each blob. Nodes from 0.2.0 to 0.6.0 give none.
+    /// Like [`Remote::blobs`], with the CRC-32C of each blob.
     pub(crate) async fn blobs_with_checksums(
         &self,
         client: &mut Client,
@@ -148,7 +143,7 @@ impl Remote {
                         let checksum = u32::try_from(checksum.as_u64()?).ok();
                         Some((BlobState::Present(size.as_u64()?), checksum))
                     }
-                    _ => Some((BlobState::Present(reply.as_u64()?), None)),
+                    _ => None,
                 })?,
                 Err(error) if error.is(POS_KEY_ERROR) => (BlobState::Removed, None),
                 Err(error) => (BlobState::Damaged(damage(error)?), None),
@@ -158,7 +153,7 @@ impl Remote {
     }
 
     /// Downloads a blob to find its state and its checksum.
-    pub(crate) async fn probe(
+    async fn probe(
         &self,
         client: &mut Client,
         revision: (Oid, Tid),

@@ -86,8 +86,7 @@ impl<'a> Nodes<'a> {
             return self.fetch(node, TOP, drop).await;
         };
         let count = async |client: &mut _| zeo::top(client, &self.query).await;
-        let report = target.session(self.api, count).await?;
-        report.ok_or_else(|| explain(node, &client::Error::Unsupported))
+        target.session(self.api, count).await
     }
 
     /// The node's read-only port, if the cluster serves ZEO.

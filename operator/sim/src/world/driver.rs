@@ -87,14 +87,7 @@ impl<W: Workload> World<W> {
             return;
         };
         let local = process.clock.at(now);
-        // Every simulated primary takes forwarded requests.
-        let offer = match input {
-            Input::Connected(session) => Some(Input::ForwardingOffered(session)),
-            _ => None,
-        };
-        for input in std::iter::once(input).chain(offer) {
-            process.replica.step(local, input);
-        }
+        process.replica.step(local, input);
         self.drain_outputs(proc, !routine);
     }
 

@@ -6,18 +6,6 @@ use crate::forward::{Command, Failure, Message as Forward, Output as Settled, Re
 const PRIMARY: u64 = 9;
 
 impl Node {
-    /// Like [`Node::welcomed`], by a primary that takes forwarded requests.
-    fn attached(&mut self, session: u64, epoch: u64, start: Position) -> Vec<Output> {
-        let attempt = attempt_of(&self.step(Input::Connected(SessionId(session))));
-        self.step(Input::ForwardingOffered(SessionId(session)));
-        let welcome = Message::Welcome {
-            epoch: Epoch(epoch),
-            start,
-            attempt,
-        };
-        self.receive(session, welcome)
-    }
-
     /// Forwards a command, and returns the commands that are sent.
     fn forward(&mut self, payload: &[u8]) -> Vec<(Epoch, Command)> {
         self.replica.forward(payload, false);
@@ -45,7 +33,7 @@ impl Node {
     fn fail_over(&mut self, start: Position) -> Vec<Output> {
         self.step(Input::Closed(SessionId(PRIMARY)));
         let mut outputs = self.adopt(&paired(3, "c", &["b"]));
-        outputs.extend(self.attached(10, 3, start));
+        outputs.extend(self.welcomed(10, 3, start));
         outputs
     }
 }
@@ -60,7 +48,7 @@ fn recovered_follower() -> Node {
 /// `b` follows `a` in epoch 2, and has committed `1@1 2@2`.
 fn follower() -> Node {
     let mut node = recovered_follower();
-    node.attached(PRIMARY, 2, at(2, 2));
+    node.welcomed(PRIMARY, 2, at(2, 2));
     node
 }
 
@@ -130,7 +118,7 @@ fn command_is_resent_after_a_reconnect_unless_it_was_abandoned() {
     let kept = node.forward(b"kept");
     node.replica.abandon_forwarded(Ticket(1));
     node.step(Input::Closed(SessionId(PRIMARY)));
-    assert_eq!(sent(&node.attached(10, 2, at(2, 2))), kept);
+    assert_eq!(sent(&node.welcomed(10, 2, at(2, 2))), kept);
 }
 
 #[test]
@@ -187,7 +175,7 @@ fn snapshot_makes_only_sent_commands_unknown() {
     let outputs = node.step(Input::SnapshotInstalled(at(2, 50)));
     let unknown = Settled::Failed(Ticket(1), Failure::Unknown);
     assert_eq!(settled(&outputs), [unknown]);
-    let resent = sent(&node.attached(10, 2, at(2, 50)));
+    let resent = sent(&node.welcomed(10, 2, at(2, 50)));
     assert_eq!((resent.len(), resent[0].1.ticket), (1, Ticket(2)));
 }
 
@@ -203,20 +191,6 @@ fn refusal_counts_only_in_its_epoch() {
     assert_eq!(node.answered(refused(1)), []);
     let failed = Settled::Failed(Ticket(1), Failure::Refused(Refusal::Overloaded));
     assert_eq!(settled(&node.answered(refused(2))), [failed]);
-}
-
-#[test]
-fn nothing_is_sent_to_a_primary_that_does_not_offer_forwarding() {
-    let mut node = recovered_follower();
-    node.forward(b"put");
-    assert_eq!(node.step(Input::ForwardRead(ReadTicket(1))), []);
-    let failed = Output::Forward(Settled::Failed(Ticket(1), Failure::Unsupported));
-    let expected = [
-        ack(PRIMARY, 2, 2),
-        failed,
-        Output::ReadRefused(ReadTicket(1)),
-    ];
-    assert_eq!(node.welcomed(PRIMARY, 2, at(2, 2)), expected);
 }
 
 #[test]
@@ -264,7 +238,7 @@ fn read_is_repeated_after_a_reconnect_and_ignores_the_earlier_answer() {
     node.replica
         .retain_forwarded_reads(|ticket| ticket != ReadTicket(1));
     node.step(Input::Closed(SessionId(PRIMARY)));
-    let outputs = node.attached(10, 2, at(2, 2));
+    let outputs = node.welcomed(10, 2, at(2, 2));
     assert!(outputs.contains(&read_request(10, 2)), "{outputs:?}");
     let mut answer = |sequence| node.receive(10, Message::Forward(notice(2, Some(sequence))));
     assert_eq!(answer(1), []);

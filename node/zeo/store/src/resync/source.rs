@@ -50,8 +50,8 @@ pub(crate) struct Source {
     blob: Option<(Blob, Framed<Record>)>,
     /// Whether the blob being sent continues a prefix that the receiver already holds.
     is_resumed: bool,
-    /// The number of parts sent as lost; `None` if the receiver does not accept any.
-    losses: Option<u64>,
+    /// The number of parts sent as lost.
+    losses: u64,
     /// The stream's next bytes: `unsent`, then `encoded`.
     unsent: Bytes,
     encoded: Vec<u8>,
@@ -81,7 +81,7 @@ impl Source {
             header: None,
             blob: None,
             is_resumed: false,
-            losses: None,
+            losses: 0,
             unsent: Bytes::new(),
             encoded: Vec::new(),
         })
@@ -308,11 +308,11 @@ impl Source {
         };
         // If another copy can replace this state, the node exits here.
         self.store.shared.report(&error);
-        let (StoreError::Unreadable { part, .. }, Some(losses)) = (&error, &mut self.losses) else {
+        let StoreError::Unreadable { part, .. } = &error else {
             return Err(error);
         };
         tracing::error!(%error, "sending a snapshot without a damaged part");
-        *losses += 1;
+        self.losses += 1;
         self.store.shared.set_lost(*part, true)?;
         self.emit(&Item::Lost(frame));
         Ok(())
@@ -406,12 +406,8 @@ impl SnapshotSource for Source {
         self.meta.applied
     }
 
-    fn allow_losses(&mut self) {
-        self.losses.get_or_insert(0);
-    }
-
     fn losses(&self) -> u64 {
-        self.losses.unwrap_or(0)
+        self.losses
     }
 
     fn next_chunk(&mut self) -> std::result::Result<Option<SnapshotChunk>, MachineError> {

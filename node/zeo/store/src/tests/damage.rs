@@ -88,10 +88,9 @@ fn unreadable(reader: &Reader, model: &Model) -> Vec<Part> {
     parts
 }
 
-/// Like [`Node::resync`], for a receiver that knows losses. Returns their number after the last chunk.
+/// Like [`Node::resync`]. Returns the number of losses after the last chunk.
 fn resync(to: &mut Node, from: &Node, chunks: usize) -> Result<Option<u64>, MachineError> {
     let mut snapshot = from.state.snapshot_after(&to.state.snapshot_cursor())?;
-    snapshot.allow_losses();
     to.state.begin_restore()?;
     for _ in 0..chunks {
         let Some(chunk) = snapshot.next_chunk()? else {
@@ -220,7 +219,7 @@ fn a_lost_blob_is_passed_on_wherever_the_resync_breaks_and_is_reported_once() {
 }
 
 #[test]
-fn a_receiver_keeps_what_it_has_and_an_old_one_gets_no_loss() {
+fn a_receiver_keeps_what_it_has() {
     let mut model = model();
     let mut copy = Node::with(&model);
     model.commit(&[put(5, "later")]);
@@ -229,10 +228,6 @@ fn a_receiver_keeps_what_it_has_and_an_old_one_gets_no_loss() {
     source.disk.remove(BLOB).unwrap();
     assert_eq!(resync(&mut copy, &source, usize::MAX).unwrap(), Some(0));
     model.check_loads(&copy.reader());
-
-    let mut strict = source.state.snapshot().unwrap();
-    let mut chunks = std::iter::from_fn(|| strict.next_chunk().transpose());
-    assert!(chunks.any(|chunk| chunk.is_err()));
     assert_eq!(source.state.losses(), 0);
 }
 

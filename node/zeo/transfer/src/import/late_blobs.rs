@@ -209,14 +209,8 @@ async fn inspect(
     remote: &Remote,
     revision: (Oid, Tid),
 ) -> Result<(BlobState, Option<u32>), ClientError> {
-    match remote
-        .blobs_with_checksums(client, vec![revision], false)
-        .await?
-        .pop()
-    {
-        None | Some((BlobState::Present(_), None)) => remote.probe(client, revision).await,
-        Some(found) => Ok(found),
-    }
+    let found = remote.blobs_with_checksums(client, vec![revision], false);
+    Ok(found.await?.pop().expect("one state for each revision"))
 }
 
 /// Returns `false` if an application has changed the object meanwhile.

@@ -56,10 +56,7 @@ impl Manifest {
             let states = remote
                 .blobs_with_checksums(client, revisions, false)
                 .await?;
-            for (&((oid, tid), size, checksum), mut found) in batch.iter().zip(states) {
-                if found == (BlobState::Present(size), None) {
-                    found = remote.probe(client, (oid, tid)).await?;
-                }
+            for (&((oid, tid), size, checksum), found) in batch.iter().zip(states) {
                 let source_has = match found {
                     (BlobState::Removed, _) => continue,
                     (BlobState::Present(same), theirs) if same == size => {
