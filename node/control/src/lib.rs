@@ -8,7 +8,6 @@ pub mod v1 {
 
 pub mod archive;
 mod convert;
-pub mod features;
 pub mod mirror;
 pub mod session;
 

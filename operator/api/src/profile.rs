@@ -15,8 +15,6 @@ use crate::v1alpha1::{self, Client, Interface};
 pub struct Profile {
     /// The value of the node's `--interface` flag.
     pub name: &'static str,
-    /// The feature that a node must report, or `None` if every build serves this interface.
-    pub feature: Option<&'static str>,
     /// The port of the read-write Service.
     pub read_write_port: u16,
     /// The port of the read Services, if nodes have a separate one for read-only clients.
@@ -36,7 +34,6 @@ pub struct Profile {
 
 const ETCD: Profile = Profile {
     name: "etcd",
-    feature: None,
     read_write_port: 2379,
     read_only_port: None,
     forwarding_port: Some(2384),
@@ -52,7 +49,6 @@ const ETCD: Profile = Profile {
 
 const ZEO: Profile = Profile {
     name: "zeo",
-    feature: Some("zeo"),
     read_write_port: zeo::READ_WRITE_PORT,
     // Replicas refuse connections on the read-write port: a client that is told "read-only" there
     // may never try that address again.

@@ -296,20 +296,6 @@ fn nodes_are_told_whether_followers_replace_relays() {
 }
 
 #[test]
-fn followers_stand_in_on_the_ha_port_only_while_one_of_them_needs_it() {
-    let mut observation = with_missing_relays(Routing::LocalOrDirect);
-    for (upgraded, needs_ha_port) in [(2, true), (3, false)] {
-        observation
-            .report_of(upgraded)
-            .capabilities
-            .features
-            .extend(["fallback".to_owned()]);
-        let found = relay_fallbacks(&observation, &Tracker::default()).unwrap();
-        assert_eq!(found.needs_ha_port, needs_ha_port);
-    }
-}
-
-#[test]
 fn the_fallbacks_stay_as_they_are_until_the_relays_are_listed() {
     let mut observation = with_missing_relays(Routing::LocalOrDirect);
     observation.cluster.relay.as_mut().unwrap().uncovered = None;

@@ -21,9 +21,7 @@ use standby_operator_core::plan::plan;
 use standby_operator_core::status::{differs, status};
 use standby_operator_core::tracker::Tracker;
 
-use crate::support::{
-    ObservationExt, USAGE_ERROR, healthy_view, id, manual_sections, observed, observed_zeo,
-};
+use crate::support::{ObservationExt, healthy_view, id, manual_sections, observed, observed_zeo};
 
 fn moment(seconds: i64) -> Moment {
     Moment {
@@ -143,31 +141,19 @@ fn full_disk_of_a_zeo_cluster_gets_advice_for_zeo() {
 
 #[test]
 fn node_that_does_not_suit_the_cluster_stalls_it() {
-    for (message, reason, advice) in [
-        (
-            USAGE_ERROR,
-            "UnsupportedImage",
-            "db-2 does not support the zeo interface; set spec.image",
-        ),
-        (
-            standby_core::OTHER_INTERFACE_MESSAGE,
-            "InterfaceMismatch",
-            "its PVC is kept",
-        ),
-    ] {
-        let mut observation = observed_zeo(None);
-        observation.fail_to_start(2, message);
-        let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
-        assert_eq!(conditions(&status)[3], "Reconciling=False Steady");
-        assert_eq!(conditions(&status)[4], format!("Stalled=True {reason}"));
-        assert!(status.conditions[4].message.contains(advice), "{status:?}");
-        assert!(status.nodes[1].reason.contains(advice), "{status:?}");
-        assert!(
-            status
-                .phase
-                .is_some_and(|phase| phase.starts_with("Waiting for user action"))
-        );
-    }
+    let mut observation = observed_zeo(None);
+    observation.fail_to_start(2, standby_core::OTHER_INTERFACE_MESSAGE);
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert_eq!(conditions(&status)[3], "Reconciling=False Steady");
+    assert_eq!(conditions(&status)[4], "Stalled=True InterfaceMismatch");
+    let advice = "its PVC is kept";
+    assert!(status.conditions[4].message.contains(advice), "{status:?}");
+    assert!(status.nodes[1].reason.contains(advice), "{status:?}");
+    assert!(
+        status
+            .phase
+            .is_some_and(|phase| phase.starts_with("Waiting for user action"))
+    );
 }
 
 #[test]

@@ -85,7 +85,6 @@ pub fn report(
         syncing: Micros::from_millis(report.syncing_ms),
         version: report.version,
         capabilities: Capabilities {
-            features: report.features,
             level_max: report.level_max,
         },
         level: report.level,

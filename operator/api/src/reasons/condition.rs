@@ -118,7 +118,7 @@ pub enum ConditionReason {
     Invalid,
     /// `Stalled`: no manual intervention is needed.
     Progressing,
-    /// `Stalled`: a node's image does not support the cluster's interface or format level.
+    /// `Stalled`: a node's image does not support the cluster's format level.
     UnsupportedImage,
     /// `Stalled`: a node's volume holds data of another interface.
     InterfaceMismatch,

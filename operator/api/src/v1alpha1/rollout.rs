@@ -5,8 +5,6 @@
     reason = "kubectl explain shows these comments as plain text"
 )]
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -50,9 +48,6 @@ pub struct HealthyPodSpec {
     /// The fields of the spec that affect pods.
     #[schemars(schema_with = "crate::schemas::embedded_object")]
     pub spec: Value,
-    /// For an entry that was derived from a running pod: its hash, and that pod's if it differs.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub hash_aliases: BTreeMap<String, String>,
     /// The hash of a newer spec whose pod was replaced by one of this spec again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,

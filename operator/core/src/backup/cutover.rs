@@ -17,10 +17,9 @@ impl Pass<'_> {
         let inputs = self.inputs;
         let request = inputs.observation.cluster.requests.cutover.as_ref();
         let request = request.filter(|request| self.report_cutover(request));
-        let goal = request.map_or(Some(MirrorGoal::Follow), |request| self.goal(request));
-        let goal = goal.filter(|_| self.status.mirror.is_some());
+        let goal = request.map_or(MirrorGoal::Follow, goal_of);
         let token = request.map(|request| request.token.clone());
-        self.plan.mirror = goal.map(|goal| MirrorConfig {
+        self.plan.mirror = self.status.mirror.is_some().then(|| MirrorConfig {
             targets: inputs.sources(),
             goal,
             token: token.unwrap_or_default(),
@@ -76,9 +75,8 @@ impl Pass<'_> {
         let answer = inputs
             .mirror_report()
             .and_then(|report| report.answer.as_ref());
-        let answer = answer.filter(|answer| {
-            answer.token == request.token && Some(answer.goal) == self.goal(request)
-        });
+        let answer = answer
+            .filter(|answer| answer.token == request.token && answer.goal == goal_of(request));
         let advances = request.step.freezes() || request.step == CutoverStep::Force;
         if phase == MirrorPhase::Finished {
             if !advances {
@@ -101,9 +99,6 @@ impl Pass<'_> {
     }
 
     fn cutover_progress(&self, request: &CutoverRequest) -> String {
-        if self.inputs.mirror_report().is_some() && self.goal(request).is_none() {
-            return "waiting: a forced cutover needs the node image of 0.3.0 or later".to_owned();
-        }
         if let Some(trouble) = self.inputs.mirror_trouble() {
             return format!("waiting: {}: {}", trouble.reason, trouble.message);
         }
@@ -118,19 +113,15 @@ impl Pass<'_> {
         };
         activity.to_owned()
     }
+}
 
-    /// The mirror's goal for `request`. Older mirrors know neither `Cancel`, for which they get
-    /// `Follow`, nor `Force`. The result is `None` if the mirror cannot be given a suitable goal, or
-    /// has not reported which it knows. It then keeps its configuration.
-    fn goal(&self, request: &CutoverRequest) -> Option<MirrorGoal> {
-        let can_force = self.inputs.mirror_report().map(|report| report.can_force);
-        match request.step {
-            CutoverStep::Check => Some(MirrorGoal::Check),
-            CutoverStep::Freeze => Some(MirrorGoal::Freeze),
-            CutoverStep::Finish | CutoverStep::FinishRunning => Some(MirrorGoal::Finish),
-            CutoverStep::Force => can_force?.then_some(MirrorGoal::Force),
-            CutoverStep::Cancel if can_force? => Some(MirrorGoal::Cancel),
-            _ => Some(MirrorGoal::Follow),
-        }
+fn goal_of(request: &CutoverRequest) -> MirrorGoal {
+    match request.step {
+        CutoverStep::Check => MirrorGoal::Check,
+        CutoverStep::Freeze => MirrorGoal::Freeze,
+        CutoverStep::Finish | CutoverStep::FinishRunning => MirrorGoal::Finish,
+        CutoverStep::Force => MirrorGoal::Force,
+        CutoverStep::Cancel => MirrorGoal::Cancel,
+        _ => MirrorGoal::Follow,
     }
 }

@@ -227,25 +227,19 @@ impl Pass<'_> {
     }
 
     /// Keeps a pod running that never finishes by itself. Such a pod is built from the last healthy
-    /// spec. If an earlier release has already started it with the newest spec, it is left alone.
+    /// spec.
     fn keep_running(
         &mut self,
         task: Task,
         build: impl Fn(&ValidatedCluster) -> TaskObjects,
         is_reporting: bool,
     ) {
-        let cluster = self.inputs.cluster;
-        let wanted = build(cluster);
-        let has_newest_spec = |pod: &TaskPod| {
-            pod.running && pod.built_from.as_ref() == build(&cluster.as_specified()).built_from()
-        };
+        let wanted = build(self.inputs.cluster);
         match self.inputs.pod(task) {
             None => self.create(task, wanted),
             Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
             Some(pod) if pod.finished => self.delete(task, "it has terminated"),
-            Some(pod)
-                if pod.built_from.as_ref() != wanted.built_from() && !has_newest_spec(pod) =>
-            {
+            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
                 self.delete(task, "the spec has changed");
             }
             Some(pod) if self.inputs.may_lack_identity(task, pod, &wanted) => {

@@ -2,7 +2,7 @@
 //!
 //! Each node probes every other. A link is *broken* if either direction keeps losing its probes, and
 //! *clean* if both keep delivering them between two hosts. Any other link is no evidence, like that of
-//! an unreachable node or of an earlier release.
+//! an unreachable node.
 //!
 //! A broken link does not show which end causes it. A node is *at fault* only if its links to both ends
 //! of a clean link are broken. So no node is at fault in a cluster of two, or if all links are broken.

@@ -8,8 +8,8 @@ use crate::model::{NodeFacts, NodeReport, Observation};
 /// Why a node cannot work in its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Mismatch {
-    /// The node's build lacks what is named here.
-    Image(String),
+    /// The node's build does not support this format level.
+    Image(u32),
     /// The volume holds data of another interface, and the node exited with this message.
     Volume(String),
 }
@@ -22,38 +22,23 @@ impl Mismatch {
         }
         // A node that refuses to start sends no report, so its last words are the only evidence.
         let message = &facts.active_pod()?.container.termination_message;
-        if message.contains(OTHER_INTERFACE_MESSAGE) {
-            return Some(Self::Volume(message.clone()));
-        }
-        if message.contains("unexpected argument '--never-promote'") {
-            return Some(Self::Image("replica groups".into()));
-        }
-        let interface = observation.cluster.profile().name;
-        let usage_error = format!("invalid value '{interface}' for '--interface");
         message
-            .contains(&usage_error)
-            .then(|| Self::Image(format!("the {interface} interface")))
+            .contains(OTHER_INTERFACE_MESSAGE)
+            .then(|| Self::Volume(message.clone()))
     }
 
     /// The mismatch of a node that runs.
     pub(crate) fn in_report(observation: &Observation, report: &NodeReport) -> Option<Self> {
-        let profile = observation.cluster.profile();
-        if profile
-            .feature
-            .is_some_and(|name| !report.has_feature(name))
-        {
-            return Some(Self::Image(format!("the {} interface", profile.name)));
-        }
         let level = observation.level();
-        (!report.supports_level(level)).then(|| Self::Image(format!("format level {level}")))
+        (!report.supports_level(level)).then_some(Self::Image(level))
     }
 
     /// The problem and its fix, in a sentence about the node `name`.
     pub(crate) fn describe(&self, name: &str) -> String {
         match self {
-            Self::Image(missing) => format!(
-                "the image of {name} does not support {missing}; set spec.image to a newer node \
-                 image"
+            Self::Image(level) => format!(
+                "the image of {name} does not support format level {level}; set spec.image to a \
+                 newer node image"
             ),
             Self::Volume(message) => format!(
                 "{name} does not start: {message}; its PVC is kept even if this cluster is \

@@ -24,7 +24,7 @@ pub(crate) enum Obstacle<'a> {
     ShuttingDown,
     /// The node's volume does not belong to this cluster.
     NotMemberOf(&'a ClusterId),
-    /// The node's build lacks the cluster's interface or format level. It counts in every case.
+    /// The node's build lacks the cluster's format level. It counts in every case.
     UnsupportedImage,
 }
 

@@ -4,9 +4,6 @@
 use jiff::Timestamp;
 use standby_core::{Epoch, Micros};
 
-/// The feature that a node must report to serve or follow the feed.
-pub const FEATURE_FEED: &str = "feed";
-
 /// A node's part in the feed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeedReport {

@@ -40,8 +40,6 @@ pub struct MirrorReport {
     pub at: Micros,
     /// Its phase and progress.
     pub status: MirrorStatus,
-    /// Whether the mirror's version knows the goals `Cancel` and `Force`.
-    pub can_force: bool,
     /// Why it is stuck: a reason in `CamelCase`, and a sentence.
     pub failure: Option<(String, String)>,
     /// The result of a configuration, which may be an earlier one.

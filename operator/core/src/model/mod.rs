@@ -26,9 +26,7 @@ pub use backup::{
 pub use balance::{BalanceFacts, Rebalancing, RoleCount};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits, cluster_facts};
 pub use event::Event;
-pub use feed::{
-    FEATURE_FEED, FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded,
-};
+pub use feed::{FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
 pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;

@@ -93,11 +93,9 @@ pub struct WriteStall {
     pub nodes: Vec<NodeId>,
 }
 
-/// What a node's build supports. The default describes a build that reports neither.
+/// What a node's build supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// The names of optional features.
-    pub features: Vec<String>,
     /// The highest format level. Zero means the first.
     pub level_max: u32,
 }
@@ -282,14 +280,6 @@ impl NodeReport {
     pub(crate) fn needs_larger_volume(&self) -> bool {
         let quota_follows_disk = self.storage.quota_used_percent > 0;
         self.disk_full || (self.quota_reached && self.memory_full.is_none() && quota_follows_disk)
-    }
-
-    /// Whether the node's build has the optional feature `name`.
-    pub(crate) fn has_feature(&self, name: &str) -> bool {
-        self.capabilities
-            .features
-            .iter()
-            .any(|feature| feature == name)
     }
 
     /// Whether the node's build can read and write the formats of `level`.

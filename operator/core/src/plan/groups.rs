@@ -15,7 +15,7 @@ use standby_core::Micros;
 use super::output::GroupPlan;
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, FEATURE_FEED, GroupFacts, GroupName, NodeFacts, Observation};
+use crate::model::{Action, GroupFacts, GroupName, NodeFacts, Observation};
 use crate::rules::Context;
 use crate::rules::groups::{self, Member};
 
@@ -160,19 +160,12 @@ fn removed_groups(observation: &Observation) -> Vec<GroupFacts> {
         .collect()
 }
 
-/// Why no volume may be created for `group` now. Its pods would not start with an older image,
-/// and must not take the capacity that a new cluster needs.
+/// Why no volume may be created for `group` now. Its pods must not take the capacity that a new
+/// cluster needs.
 fn creation_blocker(observation: &Observation, group: &GroupFacts) -> Option<String> {
     // Without candidates, the group's sources are in another site.
     if observation.cluster.wanted.is_empty() {
         return None;
-    }
-    let mut reports = observation.last_reports();
-    if let Some(old) = reports.find(|report| !report.has_feature(FEATURE_FEED)) {
-        return Some(format!(
-            "the image of {} does not serve the feed; set spec.image to a newer node image",
-            old.node.name
-        ));
     }
     let is_member = |name: &String| observation.replicas.contains_key(name);
     let has_started = observation.view().is_some() && observation.last_reports().next().is_some();

@@ -7,7 +7,7 @@ use standby_api::site::FeedSite;
 use standby_core::Position;
 
 use super::round::Round;
-use crate::model::{FEATURE_FEED, GroupName, NodeFacts, Observation, role_in};
+use crate::model::{GroupName, NodeFacts, Observation, role_in};
 use crate::resources::backup;
 use crate::rules::site::own_nodes;
 
@@ -39,7 +39,7 @@ pub struct Source {
     pub is_member: bool,
 }
 
-/// The configuration of every node that can take part. Empty if the cluster needs no feed.
+/// The configuration of every node. Empty if the cluster needs no feed.
 ///
 /// A member prefers the members before it, so that entries cross the link to the group once, and no
 /// loop can form. It moves down its list by itself.
@@ -49,11 +49,7 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
     if !is_needed(round) {
         return configs;
     }
-    for (name, _) in observation
-        .nodes
-        .iter()
-        .filter(|(_, facts)| has_feed(facts))
-    {
+    for name in observation.nodes.keys() {
         configs.insert(name.clone(), for_site(observation, name, false));
     }
     let home = home_sources(observation);
@@ -71,7 +67,7 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
             };
             let name = member.name.clone();
             let facts = observation.replicas.get(&name);
-            if facts.is_some_and(has_feed) {
+            if facts.is_some() {
                 configs.insert(name.clone(), config);
             }
             if !observation.is_fenced(&name) {
@@ -88,7 +84,7 @@ pub(super) fn configs(round: &Round) -> BTreeMap<String, FeedConfig> {
 }
 
 /// Whether the cluster's nodes take part in the feed.
-pub(super) fn is_needed(Round { observation, plan }: &Round) -> bool {
+fn is_needed(Round { observation, plan }: &Round) -> bool {
     observation.cluster.sites.is_used()
         || observation.cluster.is_archived
         || plan.groups.iter().any(|group| group.never_promoted)
@@ -119,18 +115,12 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
     }
 }
 
-fn has_feed(facts: &NodeFacts) -> bool {
-    let report = facts.report.as_ref();
-    report.is_some_and(|report| report.has_feature(FEATURE_FEED))
-}
-
 /// The cluster's own nodes, least busy first. One with damage, or with holes that it would pass on, comes
 /// last. One that has not reported is listed too: the subscriber may reach it.
 fn home_sources(observation: &Observation) -> Vec<Source> {
     let own = own_nodes(observation).filter(|_| observation.cluster.sites.is_replica());
     let nodes = observation.nodes.iter().chain(own);
     let mut sources: Vec<Source> = nodes
-        .filter(|(_, facts)| facts.report.is_none() || has_feed(facts))
         .filter_map(|(name, facts)| {
             Some(Source {
                 name: name.clone(),

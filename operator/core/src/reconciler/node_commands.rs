@@ -41,9 +41,6 @@ pub struct NodeCommands {
     pub followers_replace_relays: bool,
     /// The addresses of the starved relays that may step aside.
     pub relays_with_fallback: Vec<String>,
-    /// The nodes that get no commands, because it is unknown whether they support the feed. A push
-    /// without it would make them forget their sources.
-    unreported: BTreeSet<String>,
     /// The nodes that never take over, including those that are being removed and so have no part in the feed.
     never_promoted: BTreeSet<String>,
     /// The node that must step down, and in which epoch.
@@ -76,10 +73,6 @@ impl NodeCommands {
         let peers = nodes
             .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
             .collect();
-        let has_feed = feed::is_needed(round);
-        let unreported = observation
-            .all_nodes()
-            .filter(|(_, facts)| has_feed && facts.report.is_none());
         Some(Self {
             feed: feed::configs(round),
             scrub_requests: damage::scrub_requests(observation),
@@ -87,7 +80,6 @@ impl NodeCommands {
             hosts_without_relay: hosts_awaiting_relay(observation),
             followers_replace_relays: followers_replace_relays(observation),
             relays_with_fallback: relays_with_fallback(observation, tracker),
-            unreported: unreported.map(|(name, _)| name.clone()).collect(),
             never_promoted: observation.replicas.keys().cloned().collect(),
             view,
             await_nodes,
@@ -111,7 +103,7 @@ impl NodeCommands {
     pub fn for_node<P>(&self, name: &str, push: P) -> Commands<P> {
         let step_down = self.step_down.as_ref().filter(|(node, _)| node == name);
         Commands {
-            push: (!self.unreported.contains(name)).then_some(push),
+            push: Some(push),
             step_down: step_down.map(|(_, epoch)| *epoch),
         }
     }

@@ -79,11 +79,6 @@ impl PodSpecs {
         let Some(entry) = self.entry_of(spec) else {
             return;
         };
-        // An alias may hide an edit that the pods do not have yet. It therefore applies to the
-        // current spec only while the upgrade, which will roll out that edit, is waiting.
-        if kept.is_some() {
-            spec.history.hash_aliases.clone_from(&entry.hash_aliases);
-        }
         let hash = built_from(spec);
         let last_healthy = spec
             .with_pod_spec(entry)
@@ -99,8 +94,8 @@ impl PodSpecs {
         spec.history.previous = previous.map(Box::new);
     }
 
-    /// Derives missing entries from ready pods, which an earlier release may have created. Returns
-    /// whether it found any.
+    /// Derives missing entries from ready pods, as after the status was lost. Returns whether it found
+    /// any.
     pub(super) fn infer(&mut self, cluster: &ValidatedCluster, observation: &Observation) -> bool {
         let known = self.healthy.len();
         self.unproved.retain(|hash, _| {
@@ -237,47 +232,16 @@ impl PodSpecs {
 fn passed_entry(spec: &ValidatedCluster, old: Option<&HealthyPodSpec>) -> HealthyPodSpec {
     let mut new = entry_for(spec, &spec.image);
     match old {
-        Some(old) if old.image == new.image => {
-            new.previous_image.clone_from(&old.previous_image);
-            new.hash_aliases.clone_from(&spec.history.hash_aliases);
-        }
+        Some(old) if old.image == new.image => new.previous_image.clone_from(&old.previous_image),
         Some(old) => new.previous_image = Some(old.image.clone()),
         None => {}
     }
     new
 }
 
-/// Infers the spec of an outdated pod. Only the image can be read back from a pod, so the result is
-/// the current spec with that image. Returns `None` if the pod already has the current image.
+/// The spec of a pod that differs from `spec` only in its image, which is all that can be read back.
 fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodSpec> {
-    let pod_image = pod.image.as_ref()?;
-    let pod_hash = pod.built_from.as_ref()?;
-    if *pod_image == spec.image {
-        return None;
-    }
-    let hash_of = |entry: &HealthyPodSpec| Some(built_from(&spec.with_pod_spec(entry)?));
-    // A webhook may have changed the pod's registry or added a digest, whereas the hash covers the
-    // original name. That name probably had the current repository.
-    let (repository, _) = split_tag(&spec.image);
-    let (_, tag) = split_tag(pod_image);
-    let original_image = format!("{repository}{tag}");
-    for image in [pod_image, &original_image] {
-        let entry = entry_for(spec, image);
-        if hash_of(&entry).as_ref() == Some(pod_hash) {
-            return Some(entry);
-        }
-    }
-    // The pod differs in more than its image. An alias makes it count as built from this entry, so
-    // that it is not replaced merely because the entry is inexact.
-    let mut entry = entry_for(spec, pod_image);
-    entry.hash_aliases = [(hash_of(&entry)?, pod_hash.clone())].into();
-    Some(entry)
-}
-
-/// Splits an image into its repository and its tag, which keeps the colon. A digest is dropped.
-fn split_tag(image: &str) -> (&str, &str) {
-    let name = image.split('@').next().unwrap_or(image);
-    // A colon before the last slash belongs to the registry's port.
-    let colon = name.rfind(':').filter(|at| Some(*at) > name.rfind('/'));
-    name.split_at(colon.unwrap_or(name.len()))
+    let entry = entry_for(spec, pod.image.as_ref()?);
+    let hash = built_from(&spec.with_pod_spec(&entry)?);
+    (pod.built_from == Some(hash)).then_some(entry)
 }

@@ -6,7 +6,7 @@ use standby_api::v1alpha1::{NodeRole, StandbyClusterStatus};
 use super::Reconciler;
 use super::endpoint::endpoint_targets;
 use super::round::Round;
-use crate::model::{FEATURE_FEED, LinkState, NodeFacts, Observation, Recorded, role_in};
+use crate::model::{LinkState, NodeFacts, Observation, Recorded, role_in};
 use crate::resources::endpoint_slice::Target;
 use crate::rules::groups::is_diverged;
 use crate::rules::site;
@@ -127,7 +127,7 @@ fn rank_at_home(observation: &Observation, name: &str, facts: &NodeFacts) -> Opt
         let peer = primary.peer(&report.node);
         peer.is_some_and(|peer| primary.excessive_lag(peer).is_some())
     });
-    let can_feed = report.has_feature(FEATURE_FEED) && !report.refuses() && report.applied.0 > 0;
+    let can_feed = !report.refuses() && report.applied.0 > 0;
     can_feed.then_some(Rank {
         unreachable: false,
         cut_off: role != NodeRole::Primary && (!is_linked || is_behind),

@@ -230,22 +230,16 @@ pub fn relay_primary(
     )
 }
 
-/// Builds the slice that leads clients of `NAME-relay` to followers, if the interface forwards. If
-/// possible, it has the relays' port, because OVN-Kubernetes keeps only one number for a port's name.
+/// Builds the slice that leads clients of `NAME-relay` to followers, if the interface forwards. It has
+/// the relays' port, because OVN-Kubernetes keeps only one number for a port's name.
 #[must_use]
 pub fn relay_followers(
     cluster: &ValidatedCluster,
     slice_family: Family,
     stand_ins: &[StandIn<'_>],
-    needs_ha_port: bool,
 ) -> Option<EndpointSlice> {
     let profile = cluster.profile();
-    let ha_port = profile.forwarding_port?;
-    let port = if needs_ha_port {
-        ha_port
-    } else {
-        profile.read_write_port
-    };
+    let port = profile.forwarding_port.and(Some(profile.read_write_port))?;
     let mut slice = relay_slice(cluster, port, slice_family, stand_ins);
     let [_, name] = relay_slice_names(&cluster.name, slice_family);
     slice.metadata.name = Some(name);

@@ -12,9 +12,6 @@ use crate::model::{Observation, RelayAbsence};
 use crate::spec::relay::Routing;
 use crate::tracker::Tracker;
 
-/// The feature of a follower that stands in for a relay on its client port.
-const FEATURE_FALLBACK: &str = "fallback";
-
 /// The nodes behind `NAME-relay`.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct RelayFallbacks<'a> {
@@ -22,8 +19,6 @@ pub struct RelayFallbacks<'a> {
     pub primary: Option<Fallback<'a>>,
     /// The followers that forward for further hosts.
     pub followers: Vec<Fallback<'a>>,
-    /// Whether one of them is of an earlier release, which forwards only on its HA port.
-    pub needs_ha_port: bool,
 }
 
 /// A node that stands in for relays.
@@ -71,9 +66,6 @@ pub fn relay_fallbacks<'a>(
                 .filter(|node| Some(*node) != primary)
                 .filter_map(|node| assign(node, 1))
                 .collect();
-            fallbacks.needs_ha_port = (fallbacks.followers.iter())
-                .filter_map(|follower| observation.nodes.get(follower.node)?.report.as_ref())
-                .any(|report| !report.has_feature(FEATURE_FALLBACK));
         }
         Routing::PreferSameNode => {
             fallbacks.primary = primary.and_then(|node| assign(node, HOSTS_PER_ENDPOINT_HINT_MAX));

@@ -39,18 +39,6 @@ impl ValidatedCluster {
         }
     }
 
-    /// The settings with the newest pod spec and image, whether or not they have been tried.
-    #[must_use]
-    pub fn as_specified(&self) -> Self {
-        let mut specified = self.clone();
-        let history = std::mem::take(&mut specified.history);
-        if let Some(awaited) = history.awaited_image {
-            specified.image = awaited.name;
-            specified.architecture = awaited.architecture;
-        }
-        specified
-    }
-
     /// Whether the image comes from `spec.image`.
     pub(crate) fn pins_image(&self) -> bool {
         !self.pod_fields["image"].is_null()
@@ -92,10 +80,7 @@ impl ValidatedCluster {
             interface_options: old.interface_options,
             pod_fields: old.pod_fields,
             groups: Vec::new(),
-            history: PodHistory {
-                hash_aliases: healthy.hash_aliases.clone(),
-                ..PodHistory::default()
-            },
+            history: PodHistory::default(),
             ..self.clone()
         })
     }

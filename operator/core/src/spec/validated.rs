@@ -61,9 +61,6 @@ pub struct PodHistory {
     pub previous: Option<Box<ValidatedCluster>>,
     /// The operator's node image, while the cluster waits for a slot and keeps an earlier one.
     pub awaited_image: Option<NodeImage>,
-    /// Maps the computed hash of a spec to the hash that its running pods carry, where the two
-    /// differ because the spec had to be inferred from such a pod.
-    pub hash_aliases: BTreeMap<String, String>,
 }
 
 /// An image for storage nodes.

@@ -7,7 +7,7 @@ use standby_api::site::{FeedSite, FeedSiteStatus, SiteRole, SiteStatus};
 use super::fields::saturating_i64;
 use super::groups;
 use super::inputs::Inputs;
-use crate::model::{FEATURE_FEED, FeedFailure, FeedState, NodeFacts, Observation, Subscription};
+use crate::model::{FeedFailure, FeedState, NodeFacts, Observation, Subscription};
 use crate::rules::site;
 
 /// Whether replication between sites works, and why.
@@ -114,13 +114,7 @@ pub(super) fn sites_connected(observation: &Observation) -> Option<Link> {
         let message = "every site is subscribed".to_owned();
         working(observation, SiteReason::AllConnected, message)
     } else {
-        let mut reports = observation.last_reports();
-        let cause = if reports.any(|report| !report.has_feature(FEATURE_FEED)) {
-            "; the node image does not serve the feed: set a newer spec.image"
-        } else {
-            ""
-        };
-        let message = format!("not subscribed: {}{cause}", missing.join(", "));
+        let message = format!("not subscribed: {}", missing.join(", "));
         broken(SiteReason::SiteDisconnected, message)
     })
 }

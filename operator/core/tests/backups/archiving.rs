@@ -279,7 +279,7 @@ fn damage_is_reported_once_although_a_new_base_backup_has_replaced_it() {
 }
 
 #[test]
-fn the_archiver_keeps_the_last_healthy_image_unless_it_already_runs_the_newest() {
+fn the_archiver_runs_the_last_healthy_image() {
     let mut world = World::archiving(false);
     let newest = world.pod(Task::Archive).built_from.clone();
     let mut healthy = HealthyPodSpec::default();
@@ -287,10 +287,6 @@ fn the_archiver_keeps_the_last_healthy_image_unless_it_already_runs_the_newest()
     let status = world.resource.status.as_mut().expect("a status");
     status.rollout.get_or_insert_default().last_healthy = vec![healthy];
     world.change_leader();
-    world.pass();
-    assert_eq!(world.plan.actions, []);
-
-    world.pod(Task::Archive).running = false;
     world.pass();
     world.pass();
     assert_ne!(world.pod(Task::Archive).built_from, newest);

@@ -234,18 +234,11 @@ fn primary_decides_whether_the_cutover_has_finished_if_the_mirror_is_gone() {
 }
 
 #[test]
-fn force_and_cancel_go_only_to_a_mirror_that_knows_them() {
+fn force_and_cancel_become_the_goal_even_before_the_mirror_reports() {
     let mut world = World::following();
-    world.request("cancel:a@c0ffee");
-    world.assert_cutover(Accepted, MirrorGoal::Follow);
-    world.request("force:b@c0ffee");
-    assert_eq!(world.plan.mirror, None);
-    assert!(world.status.orders[0].reason.contains("0.3.0"));
     world.facts.mirror = None;
     world.request("cancel:c@c0ffee");
-    assert_eq!(world.plan.mirror, None, "Follow would abort the cutover");
-
-    world.mirror().can_force = true;
+    world.assert_cutover(Accepted, MirrorGoal::Cancel);
     world.reach(MirrorPhase::Frozen);
     world.assert_cutover(Accepted, MirrorGoal::Cancel);
     world.request("force:d@c0ffee");

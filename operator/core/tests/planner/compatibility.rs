@@ -7,9 +7,7 @@ use standby_operator_core::model::{Action, Observation};
 use standby_operator_core::plan::Plan;
 
 use super::{Change, has_action, planned, steady_plan};
-use crate::support::{
-    ObservationExt, USAGE_ERROR, deletes_pods, healthy_view, id, observed, observed_zeo,
-};
+use crate::support::{ObservationExt, deletes_pods, healthy_view, id, observed, observed_zeo};
 
 fn emits(plan: &Plan, reason: EventReason) -> bool {
     plan.events.iter().any(|event| event.reason == reason)
@@ -24,44 +22,25 @@ fn retains(plan: &Plan, name: &str) -> bool {
 
 #[test]
 fn node_that_cannot_start_keeps_its_pod_and_its_volume() {
-    for (message, reason) in [
-        (USAGE_ERROR, EventReason::UnsupportedImage),
-        (OTHER_INTERFACE_MESSAGE, EventReason::InterfaceMismatch),
-    ] {
-        for view in [None, Some(healthy_view())] {
-            let mut observation = observed_zeo(view);
-            observation.fail_to_start(3, message);
-            let plan = steady_plan(&observation);
-            assert!(emits(&plan, reason), "{plan}");
-            assert!(!deletes_pods(&plan), "{plan}");
-            assert!(!has_action(&plan, |action| matches!(
-                action,
-                Action::DeletePvc { .. }
-            )));
-        }
+    for view in [None, Some(healthy_view())] {
+        let mut observation = observed_zeo(view);
+        observation.fail_to_start(3, OTHER_INTERFACE_MESSAGE);
+        let plan = steady_plan(&observation);
+        assert!(emits(&plan, EventReason::InterfaceMismatch), "{plan}");
+        assert!(!deletes_pods(&plan), "{plan}");
+        assert!(!has_action(&plan, |action| matches!(
+            action,
+            Action::DeletePvc { .. }
+        )));
     }
 }
 
 #[test]
-fn pods_with_an_unsupported_image_are_replaced_once_the_spec_changes() {
+fn pods_that_cannot_start_are_replaced_once_the_spec_changes() {
     let mut observation = observed_zeo(None);
-    (1..=3).for_each(|serial| observation.fail_to_start(serial, USAGE_ERROR));
+    (1..=3).for_each(|serial| observation.fail_to_start(serial, "error: invalid value"));
     observation.cluster.desired.built_from = "newer".into();
     assert!(deletes_pods(&planned(&observation)));
-}
-
-#[test]
-fn node_without_the_feature_gets_no_role() {
-    let mut new = observed_zeo(None);
-    assert_eq!(planned(&new).phase, Phase::FirstView);
-    new.report_of(1).capabilities.features.clear();
-    let plan = planned(&new);
-    assert_eq!(plan.phase, Phase::AwaitingNodes);
-    assert!(emits(&plan, EventReason::UnsupportedImage), "{plan}");
-
-    let mut running = observed_zeo(Some(healthy_view()));
-    running.report_of(2).capabilities.features.clear();
-    assert!(!planned(&running).candidates[1].promotable);
 }
 
 #[test]

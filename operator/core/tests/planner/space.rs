@@ -208,7 +208,6 @@ fn the_data_must_fit_whatever_the_old_class_has_provided() {
         observation.cluster.desired.interface = interface;
         for serial in 1..=3 {
             let report = observation.report_of(serial);
-            report.capabilities.features.push("zeo".into());
             (report.disk_total_bytes, report.disk_free_bytes) = (total << 20, (total - used) << 20);
             report.storage.data_bytes = data << 20;
             report.storage.blob_bytes = Some(data << 20);

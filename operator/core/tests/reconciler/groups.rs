@@ -52,16 +52,14 @@ fn source_with_holes_comes_last_and_a_member_without_a_pod_is_still_listed() {
 }
 
 #[test]
-fn feed_goes_only_to_nodes_that_report_the_feature() {
+fn member_gets_its_sources_before_it_has_reported() {
     let mut world = observed_with_group();
-    world.report_of(3).capabilities.features.clear();
     world.member(2).report = None;
     let commands = commands(world);
-    assert!(!commands.feed.contains_key("db-3"));
-    assert_eq!(commands.for_node("db-3", ()).push, Some(()));
-    assert_eq!(sources(&commands, "db-eu-1"), ["db-2", "db-1"]);
+    assert_eq!(commands.for_node("db-eu-2", ()).push, Some(()));
     // A push without the feed would make it forget its sources.
-    assert_eq!(commands.for_node("db-eu-2", ()).push, None);
+    let expected = ["db-eu-1", "db-3", "db-2", "db-1"];
+    assert_eq!(sources(&commands, "db-eu-2"), expected);
 }
 
 #[test]

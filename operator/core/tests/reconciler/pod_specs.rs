@@ -78,15 +78,10 @@ fn a_new_leader_builds_the_last_healthy_pod_from_the_status() {
 }
 
 #[test]
-fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
+fn pods_without_a_recorded_spec_keep_their_image_until_the_cluster_has_a_slot() {
     let resource = resource("c0ffee", &valid_spec());
-    // The image that the pods were created with, what a webhook made of it, and what is recorded.
-    for (created, rewritten, recorded) in [
-        ("node:1", "mirror/node:1", "node:1"),
-        ("node:0", "node:0", "node:0"),
-        ("node:0", "mirror:5000/node:0@sha256:aa", "node:0"),
-        ("old:0", "mirror/old@sha256:aa", "mirror/old@sha256:aa"),
-    ] {
+    // The image that the pods were created with, and what a webhook made of it.
+    for (created, rewritten) in [("node:1", "mirror/node:1"), ("node:0", "node:0")] {
         let hash = built_from(&validated(&resource, created));
         let (driver, status) = first_pass(&resource, &hash, rewritten);
         let mut actions = driver.offered.iter().flatten();
@@ -95,7 +90,7 @@ fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
             "{created}"
         );
         let pod = json!(recreated_pod(&driver));
-        assert_eq!(pod["spec"]["containers"][0]["image"], recorded);
+        assert_eq!(pod["spec"]["containers"][0]["image"], created);
         assert_eq!(
             pod["metadata"]["annotations"]["standby.dev/built-from"],
             hash
@@ -110,14 +105,9 @@ fn pods_of_an_earlier_release_keep_their_image_until_the_cluster_has_a_slot() {
 }
 
 #[test]
-fn an_edit_that_was_pending_at_the_upgrade_is_rolled_out_with_the_old_image_too() {
-    let mut spec = valid_spec();
-    let (mut driver, _) = first_pass(&resource("c0ffee", &spec), "1-older", "node:0");
-    spec["image"] = json!("node:0");
-    driver.load(&resource("c0ffee", &spec), None);
-    let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
-    assert_ne!(built_from(cluster), "1-older");
-    assert_eq!(built_from(cluster.at(Revision::LastHealthy)), "1-older");
+fn no_spec_is_derived_from_pods_that_differ_in_more_than_their_image() {
+    let (_, status) = first_pass(&resource("c0ffee", &valid_spec()), "1-other", "node:0");
+    assert_eq!(status.rollout.unwrap_or_default().last_healthy, []);
 }
 
 #[test]

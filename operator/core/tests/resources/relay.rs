@@ -335,10 +335,7 @@ fn every_port_has_one_number_in_the_service_its_fallbacks_and_the_policies() {
     for (object, field) in [
         (json!(service(&cluster))["spec"].clone(), "targetPort"),
         (json!(relay_primary(&cluster, Family::V4, &[])), "port"),
-        (
-            json!(relay_followers(&cluster, Family::V4, &[], false)),
-            "port",
-        ),
+        (json!(relay_followers(&cluster, Family::V4, &[])), "port"),
         (rules["ingress"][0].clone(), "port"),
         (rules["egress"][0].clone(), "port"),
         (

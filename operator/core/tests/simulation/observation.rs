@@ -245,10 +245,7 @@ impl Sim {
                 scrub: Some(disk.scrub.clone()),
                 ..StorageReport::default()
             },
-            capabilities: Capabilities {
-                features: vec!["feed".into(), "zeo".into()],
-                level_max: 2,
-            },
+            capabilities: Capabilities { level_max: 2 },
             feed: process.feed.clone(),
             node: node.clone(),
             ..fixtures::report(1, view)

@@ -247,18 +247,12 @@ pub fn restarted_with_short_log() -> Observation {
     observation
 }
 
-/// Like [`observed`], for a ZEO cluster whose nodes support it.
+/// Like [`observed`], for a ZEO cluster.
 pub fn observed_zeo(view: Option<View>) -> Observation {
     let mut observation = observed(view);
     observation.cluster.desired.interface = standby_api::Interface::Zeo;
-    for serial in 1..=3 {
-        observation.report_of(serial).capabilities.features = vec!["zeo".into()];
-    }
     observation
 }
-
-/// What a node of the first release prints when it is started with `--interface=zeo`.
-pub const USAGE_ERROR: &str = "error: invalid value 'zeo' for '--interface <INTERFACE>'";
 
 pub fn deletes_pods(plan: &Plan) -> bool {
     let mut actions = plan.actions.iter();

@@ -40,7 +40,6 @@ fn member(serial: u32) -> NodeFacts {
     let mut report = report(10 + serial, Some(&healthy_view()));
     report.node = NodeId::new(format!("db-eu-{serial}"), format!("{serial:016x}"));
     report.role = NodeRole::Follower;
-    report.capabilities.features = vec!["feed".into()];
     report.feed.subscription = Some(streaming());
     NodeFacts {
         held: None,
@@ -61,7 +60,6 @@ pub fn observed_with_group() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.groups = vec![group_facts(&observation, 3)];
     for serial in 1..=3 {
-        observation.report_of(serial).capabilities.features = vec!["feed".into()];
         let name = format!("db-eu-{serial}");
         observation.nodes.insert(name, member(serial));
     }

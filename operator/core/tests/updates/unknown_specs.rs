@@ -53,9 +53,8 @@ fn a_limit_that_was_raised_before_an_upgrade_is_urgent() {
     }
 }
 
-/// The inferred spec hides the first edit until the cluster gets the new image.
 #[test]
-fn a_limit_that_an_inferred_spec_hides_can_be_raised_again() {
+fn a_limit_can_be_raised_again_after_an_upgrade_that_lost_the_status() {
     for mut run in limits_raised_outside_the_window().map(upgrade_operator) {
         forget_pod_specs(&mut run);
         run.settle(|_| {});

@@ -45,11 +45,7 @@ pub fn excuse(
         let has_failed = desired.rolled_back
             && desired.failed_node.is_none()
             && failed_specs.contains(&desired.built_from);
-        // The spec that an operator infers for the pods of an earlier release hides the edits before it.
-        let is_hidden = sim.pods.get(*name).is_some_and(|pod| {
-            pod.built_from == desired.built_from && !sim.spec().history.hash_aliases.is_empty()
-        });
-        let current = (!has_failed && !is_hidden).then(|| sim.desired_pod(name));
+        let current = (!has_failed).then(|| sim.desired_pod(name));
         let specs = current.iter().chain(proved.map(|(_, pod)| pod));
         is_usable(sim, name, &specs.collect::<Vec<_>>())
     });

@@ -8,7 +8,7 @@ use serde_json::json;
 use self::Fault::*;
 use self::Target::*;
 use super::administrator::has_unusable_setting;
-use crate::simulation::{Host, MIB, ResourceQuota, Sim, Store};
+use crate::simulation::{Host, MIB, Pod, ResourceQuota, Sim, Store};
 
 pub const MEMORY_LIMIT_MIB: u64 = 512;
 
@@ -69,7 +69,7 @@ pub enum Fault {
     /// The primary and the standby are cut off from the operator and the replicas, and go on.
     InSyncNodesIsolated,
     OperatorRestart,
-    /// An operator with a new node image takes over from a release that recorded no pod spec.
+    /// An operator with a new node image takes over, and may find no pod spec in the status.
     OperatorUpgrade,
     /// The resource is deleted and created again. No acknowledged write may be lost.
     Recreation,
@@ -142,8 +142,12 @@ impl Fault {
             InSyncNodesIsolated => sim.isolate(&[&primary, &Standby.resolve(sim)]),
             OperatorRestart => sim.restart_operator(),
             OperatorUpgrade => {
-                // The new operator must assume that the pods have the current spec, apart from their image.
-                if !has_unusable_setting(sim) {
+                // The new operator can derive a spec only from pods that differ in nothing but their image.
+                let is_current = |(name, pod): (&String, &Pod)| {
+                    pod.built_from == sim.desired_pod(name).built_from
+                };
+                let has_spec = sim.operator.reconciler.spec().cluster().is_some();
+                if has_spec && !has_unusable_setting(sim) && sim.pods.iter().all(is_current) {
                     sim.resource.status.as_mut().expect("a status").rollout = None;
                 }
                 sim.operator.settings.node_image = "node:1.1".into();

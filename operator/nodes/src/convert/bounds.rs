@@ -34,7 +34,6 @@ pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
 
     let lengths = [
         Some(report.peers.len()),
-        Some(report.features.len()),
         stall.map(|stall| stall.nodes.len()),
         report
             .pressure

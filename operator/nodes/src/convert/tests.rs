@@ -38,7 +38,6 @@ fn milli_phi_and_milliseconds_are_converted() {
 fn pod_ports_and_operator_identity_match_the_protocol() {
     use standby_operator_core::resources::{limits, pki};
     let [etcd, zeo] = [Interface::Etcd, Interface::Zeo].map(Interface::profile);
-    assert_eq!(zeo.feature, Some(standby_control::features::ZEO));
     let built = [
         etcd.read_write_port,
         zeo.read_write_port,
@@ -73,7 +72,6 @@ fn version_gates_are_converted() {
     let wire = v1::Report {
         node: Some(node),
         peers: vec![peer],
-        features: vec!["zeo".into()],
         level_max: 3,
         level: 2,
         has_holes: true,
@@ -82,7 +80,6 @@ fn version_gates_are_converted() {
         ..v1::Report::default()
     };
     let report = report(wire, "pod", Micros(0)).expect("a valid report");
-    assert_eq!(report.capabilities.features, ["zeo"]);
     assert_eq!((report.capabilities.level_max, report.level), (3, 2));
     assert_eq!((report.has_holes, report.peers[0].lag_bytes), (true, 7));
     assert!(report.forwards);

@@ -25,8 +25,6 @@ pub type Outcome<W> = <<W as Workload>::Machine as StateMachine>::Outcome;
 pub trait Workload: Sized + 'static {
     /// The value of `spec.interface`.
     const INTERFACE: &'static str;
-    /// The features that the nodes report.
-    const FEATURES: &'static [&'static str] = &[];
     /// The oracle can follow a loss of acknowledged writes; see [`Workload::on_writes_lost`].
     const SURVIVES_DATA_LOSS: bool = false;
 

@@ -10,8 +10,8 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    Capabilities, FEATURE_FEED, FeedReport, LinkState, NodeReport, NodeRole, Peer, Pressure,
-    PrimaryLink, StorageReport, Subscription, WriteStall,
+    Capabilities, FeedReport, LinkState, NodeReport, NodeRole, Peer, Pressure, PrimaryLink,
+    StorageReport, Subscription, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -158,7 +158,6 @@ impl<W: Workload> World<W> {
         let process = self.proc(proc)?;
         let status = process.replica.status(process.clock.at(self.now));
         let full = self.volumes[process.volume].full;
-        let features = W::FEATURES.iter().chain(&[FEATURE_FEED]);
         Some(NodeReport {
             at: Micros(0),
             pod_uid: String::new(),
@@ -200,10 +199,7 @@ impl<W: Workload> World<W> {
             memory_full: None,
             storage: StorageReport::default(),
             received_bytes: 0,
-            capabilities: Capabilities {
-                features: features.map(|name| (*name).to_owned()).collect(),
-                level_max: 0,
-            },
+            capabilities: Capabilities::default(),
             level: 0,
             wants_level: 0,
             has_holes: process.state.has_holes(),

@@ -28,7 +28,6 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         }
         StepError::UserSecret { .. }
         | StepError::NodeVolume { .. }
-        | StepError::NoDaemonSets
         | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }
         | StepError::PodCannotStart { .. }

@@ -85,12 +85,6 @@ replace it with the tool that did"
         /// Its name.
         secret: String,
     },
-    /// The operator's role predates the relay.
-    #[error(
-        "spec.relay: the operator is forbidden to read DaemonSets. Upgrade its Helm chart, or allow it to get, list, \
-watch, create, patch and delete daemonsets.apps"
-    )]
-    NoDaemonSets,
     /// The API server refuses the successor of a working pod.
     #[error("pod {node} is kept, because the API server refuses its replacement: {why}")]
     PodRefused {

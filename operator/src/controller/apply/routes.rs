@@ -24,10 +24,7 @@ use crate::k8s::find::Find as _;
 /// Service comes first and goes last, because it is how a removed relay is found.
 pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let name = addresses::relay_name(&cluster.name);
-    let running = match own_uid::<DaemonSet>(context, cluster, &name).await {
-        Err(error) if error.is_forbidden() => return Err(StepError::NoDaemonSets),
-        other => other?,
-    };
+    let running = own_uid::<DaemonSet>(context, cluster, &name).await?;
     let routing = cluster.relay.as_ref().map(|relay| relay.routing);
     if routing.is_none_or(|routing| routing == Routing::Local) {
         delete_fallbacks(context, cluster).await?;
@@ -92,11 +89,7 @@ async fn delete_pod_dependencies(
 ) -> Result<(), StepError> {
     let name = relay::private_name(&cluster.name);
     delete_own::<NetworkPolicy>(context, cluster, &name).await?;
-    match delete_own::<ConfigMap>(context, cluster, &name).await {
-        // A role without this permission has created none.
-        Err(error) if error.is_forbidden() => Ok(()),
-        other => Ok(other?),
-    }
+    Ok(delete_own::<ConfigMap>(context, cluster, &name).await?)
 }
 
 /// Applies the `DaemonSet`. If a policy refuses it, tries again with narrower tolerations.

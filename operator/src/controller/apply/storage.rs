@@ -59,11 +59,9 @@ pub(super) async fn check_replacement(
     size: u64,
 ) -> Result<(), StepError> {
     let named = cluster.for_node(node).storage.storage_class_name.as_deref();
-    let why = match why_no_volume(context, named, size).await {
-        Ok(Some(why)) => Some(why),
-        // A hand-written role for an earlier version allows no listing, and must not stop rebuilds.
-        Err(error) if !error.is_forbidden() => return Err(error.into()),
-        _ => why_refused(context, cluster, node, size).await?,
+    let why = match why_no_volume(context, named, size).await? {
+        Some(why) => Some(why),
+        None => why_refused(context, cluster, node, size).await?,
     };
     let node = node.to_owned();
     why.map_or(Ok(()), |why| Err(StepError::NoVolume { node, why }))

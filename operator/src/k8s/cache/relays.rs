@@ -16,8 +16,8 @@ use super::synced::SyncTracker;
 use super::watch::Watch;
 use crate::key::Key;
 
-/// The caches of the relays. The operator's readiness does not depend on them, because a
-/// hand-written role for an earlier version may not allow listing `DaemonSet`s.
+/// The caches of the relays. The operator's readiness does not depend on them, because no failover
+/// may wait for them.
 pub struct Relays {
     daemon_sets: Scoped<DaemonSet>,
     pods: Scoped<Pod>,

@@ -83,7 +83,7 @@ string_enum! {
         Hibernating = "Hibernating",
         /// The spec is invalid.
         Invalid = "Invalid",
-        /// A node's image does not support the cluster's interface or format level.
+        /// A node's image does not support the cluster's format level.
         UnsupportedImage = "UnsupportedImage",
         /// A node found data of another interface on its volume and does not start.
         InterfaceMismatch = "InterfaceMismatch",

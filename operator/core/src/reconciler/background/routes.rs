@@ -294,7 +294,6 @@ fn fallback_slices(inputs: &Inputs<'_>, tracker: &Tracker) -> Option<Vec<Endpoin
             inputs.cluster,
             family,
             &followers,
-            fallbacks.needs_ha_port,
         ));
     }
     Some(slices)

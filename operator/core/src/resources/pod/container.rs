@@ -67,8 +67,6 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
     }
 }
 
-/// Passes the service delay in an environment variable, because an older image would refuse an
-/// unknown flag.
 fn service_delay(cluster: &ValidatedCluster) -> Option<EnvVar> {
     (!cluster.service_delay.is_zero()).then(|| EnvVar {
         name: "STANDBY_SERVICE_DELAY_MS".to_owned(),
@@ -110,7 +108,6 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     let mut arguments = vec![
         format!("--name={name}"),
         format!("--cluster-id={}", cluster.id),
-        // Comes before the interface's own flags, so that an older image names it in its error.
         format!("--interface={}", cluster.profile().name),
         format!("--data-dir={}", limits::DATA_DIR),
     ];
@@ -119,7 +116,6 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     arguments.push(format!("--client-tls={client_tls}"));
     arguments.extend_from_slice(&cluster.interface_options.flags);
     arguments.push("--log-format=json".to_owned());
-    // Omit the default value: older images do not know this flag.
     if cluster.reads == Reads::Confirmed {
         arguments.push("--reads=confirmed".to_owned());
     }
@@ -138,7 +134,6 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
         let directory = limits::CLIENT_CA_DIR;
         arguments.push(format!("--trusted-ca-file={directory}/{KEY_CA}"));
     }
-    // A flag and not a variable: an older image must fail, not serve without auth.
     if cluster.interface_options.root_password.is_some() {
         let directory = limits::AUTH_DIR;
         let file = limits::ROOT_PASSWORD_FILE;

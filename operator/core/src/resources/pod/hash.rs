@@ -82,9 +82,7 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
     set("podTemplate", cluster.pod_template.hashed());
     set("serverSecret", json!(certificates.server_secret));
     set("clientCaSecret", json!(certificates.client_ca_secret));
-    let hash = format!("{LAYOUT_VERSION}-{}", hash(&parts));
-    let alias = cluster.history.hash_aliases.get(&hash);
-    alias.cloned().unwrap_or(hash)
+    format!("{LAYOUT_VERSION}-{}", hash(&parts))
 }
 
 fn unless_default<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {

@@ -35,7 +35,6 @@ pub(super) fn container(
     ports.extend(service::further_relay_ports(cluster));
     let service_delay_seconds = cluster.service_delay.as_secs().cast_signed();
     let mut readiness = of_node.readiness_probe.unwrap_or_default();
-    // Older images ignore the query.
     readiness.http_get.get_or_insert_default().path = Some("/readyz?nodes".to_owned());
     Container {
         name: CONTAINER.to_owned(),
@@ -83,8 +82,7 @@ pub(super) fn container(
     }
 }
 
-/// The settings that are newer than the relay itself. An older image would refuse a flag, but ignores
-/// a variable.
+/// The settings that are passed as variables, which an image ignores if it does not know them.
 fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
     let read_only = cluster.profile().read_only_port;
     let nodes_file = format!("{}/{NODES_FILE}", limits::RELAY_NODES_DIR);

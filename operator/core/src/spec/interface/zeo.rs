@@ -54,7 +54,6 @@ fn flags(given: &ZeoOptions, errors: &mut Vec<Invalid>) -> Vec<String> {
     ] {
         flags.extend(flag.map_err(|error| errors.push(error)));
     }
-    // Only if set, because older images do not know the flags.
     if given.merge_btrees == Some(false) {
         flags.push("--zeo-merge-btrees=false".to_owned());
     }

@@ -30,27 +30,18 @@ fn strand(observation: &mut Observation, serial: u32) {
 }
 
 #[test]
-fn group_waits_for_a_primary_and_for_an_image_with_the_feed() {
-    let cases: [(Change, &str); 2] = [
-        (
-            |observation| observation.report_of(2).capabilities.features.clear(),
-            "image of db-2",
-        ),
-        (|observation| observation.nodes.clear(), "first primary"),
-    ];
-    for (change, expected) in cases {
-        let mut observation = observed_with_group();
-        observation.replicas.clear();
-        assert_eq!(changes(&steady_plan(&observation)).len(), 6);
-        change(&mut observation);
-        let plan = steady_plan(&observation);
-        assert!(
-            !changes(&plan).iter().any(|change| change.contains("-eu-")),
-            "{plan}"
-        );
-        assert_eq!(plan.groups[0].state, GroupReason::WaitingForFeed);
-        assert!(plan.groups[0].why.contains(expected), "{plan}");
-    }
+fn group_waits_for_a_primary() {
+    let mut observation = observed_with_group();
+    observation.replicas.clear();
+    assert_eq!(changes(&steady_plan(&observation)).len(), 6);
+    observation.nodes.clear();
+    let plan = steady_plan(&observation);
+    assert!(
+        !changes(&plan).iter().any(|change| change.contains("-eu-")),
+        "{plan}"
+    );
+    assert_eq!(plan.groups[0].state, GroupReason::WaitingForFeed);
+    assert!(plan.groups[0].why.contains("first primary"), "{plan}");
 }
 
 #[test]
@@ -85,16 +76,13 @@ fn updated_pod_that_does_not_start_stops_the_rolling_update() {
     (pod.built_from, pod.ready) = (Some("new".into()), false);
     pod.container = Container {
         exited: true,
-        termination_message: "error: unexpected argument '--never-promote' found".into(),
+        termination_message: "error: invalid value".into(),
         ..Container::default()
     };
     let plan = steady_plan(&observation);
     assert_eq!(changes(&plan), [""; 0]);
     let reasons: Vec<_> = plan.events.iter().map(|event| event.reason).collect();
-    assert_eq!(
-        reasons,
-        [EventReason::RolloutStopped, EventReason::UnsupportedImage]
-    );
+    assert_eq!(reasons, [EventReason::RolloutStopped]);
 }
 
 #[test]

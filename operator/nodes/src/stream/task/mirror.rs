@@ -1,7 +1,7 @@
 //! Converts the mirror's reports.
 
 use standby_api::migration::{MirrorPhase, MirrorStatus};
-use standby_control::{features, v1};
+use standby_control::v1;
 use standby_core::Micros;
 use standby_operator_core::model::{MirrorAnswer, MirrorGoal, MirrorReport};
 
@@ -11,11 +11,7 @@ impl TaskReport for MirrorReport {
     const TASK: &'static str = "mirror";
 
     fn decode(report: v1::Report, at: Micros) -> Option<Self> {
-        let can_force = report
-            .features
-            .iter()
-            .any(|feature| feature == features::FORCED_CUTOVER);
-        Some(convert(report.mirror?, can_force, at))
+        Some(convert(report.mirror?, at))
     }
 
     fn is_news(&self, previous: &Self) -> bool {
@@ -23,7 +19,7 @@ impl TaskReport for MirrorReport {
     }
 }
 
-fn convert(report: v1::MirrorReport, can_force: bool, at: Micros) -> MirrorReport {
+fn convert(report: v1::MirrorReport, at: Micros) -> MirrorReport {
     let known = |number: i64| (number > 0).then_some(number);
     let mut status = MirrorStatus::default();
     status.phase = match report.phase() {
@@ -44,7 +40,6 @@ fn convert(report: v1::MirrorReport, can_force: bool, at: Micros) -> MirrorRepor
     MirrorReport {
         at,
         status,
-        can_force,
         failure: non_empty(report.failure_reason).map(|reason| (reason, report.failure_message)),
         answer: report.answer.map(answer),
     }

@@ -87,7 +87,6 @@ impl WorkloadEvent for ZeoEvent {
 
 impl Workload for Zeo {
     const INTERFACE: &'static str = "Zeo";
-    const FEATURES: &'static [&'static str] = &["zeo"];
     const SURVIVES_DATA_LOSS: bool = true;
 
     type Machine = ZeoState;

@@ -83,23 +83,6 @@ async fn a_foreign_object_is_left_alone_and_no_relay_starts() {
 }
 
 #[tokio::test]
-async fn an_older_role_is_named_and_nothing_is_written() {
-    let client = mock_client(|method, uri, _| {
-        assert!(
-            method == Method::GET && uri.contains("/daemonsets/"),
-            "{uri}"
-        );
-        Some((403, failure(403, "Forbidden")))
-    });
-    let context = context_of(client, context().0.caches);
-    let error = relay(&context, &with_relay()).await.unwrap_err();
-    assert!(
-        error.to_string().contains("Upgrade its Helm chart"),
-        "{error}"
-    );
-}
-
-#[tokio::test]
 async fn relays_get_a_new_default_request_only_with_a_new_image() {
     let (context, store) = storing_context(&[]);
     let with_image = |image: &str| ValidatedCluster {
