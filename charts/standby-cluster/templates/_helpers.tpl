@@ -41,13 +41,7 @@ annotations:
 {{/* The addresses that clients list, separated by commas. */}}
 {{- define "standby-cluster.endpoints" -}}
 {{- $host := printf "%s.%s.svc" (include "standby-cluster.service" .) .Release.Namespace -}}
-{{- $usesMemberPorts := dig "relay" "memberPorts" false (include "standby-cluster.spec" . | fromYaml) -}}
-{{- /* Offline, where a lookup finds not even an empty list, this may be an upgrade of nodes that do not
-       serve those ports yet. Clients then move only if the values ask for it. */ -}}
-{{- if and $usesMemberPorts (not .Values.spec.relay.memberPorts) -}}
-{{- $usesMemberPorts = lookup "standby.dev/v1alpha1" "StandbyCluster" .Release.Namespace "" -}}
-{{- end -}}
-{{- if $usesMemberPorts -}}
+{{- if dig "relay" "memberPorts" false (include "standby-cluster.spec" . | fromYaml) -}}
 {{- printf "%[1]s:2385,%[1]s:2386,%[1]s:2387" $host -}}
 {{- else -}}
 {{- printf "%s:%s" $host (include "standby-cluster.port" .) -}}

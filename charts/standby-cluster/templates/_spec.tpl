@@ -141,26 +141,11 @@
 {{- $_ := set $tls "client" "Disabled" -}}
 {{- end -}}
 {{- if kindIs "map" $spec.relay -}}
-{{- $defaults := dict -}}
-{{- if ne (toString $spec.relay.mode) "Sidecar" -}}
-{{- $_ := set $defaults "fallback" "Direct" -}}
+{{- if and (ne (toString $spec.relay.mode) "Sidecar") (not (hasKey $spec.relay "fallback")) -}}
+{{- $_ := set $spec.relay "fallback" "Direct" -}}
 {{- end -}}
-{{- if and $isKamaji (ge (int ($spec.instances | default 3)) 3) -}}
-{{- $_ := set $defaults "memberPorts" true -}}
-{{- end -}}
-{{- /* An upgrade does not change how the clients of an existing relay are routed. */ -}}
-{{- $existing := false -}}
-{{- if .Release.IsUpgrade -}}
-{{- $existing = dig "spec" "relay" false (lookup "standby.dev/v1alpha1" "StandbyCluster" .Release.Namespace $name) -}}
-{{- end -}}
-{{- range $field, $default := $defaults -}}
-{{- $value := $default -}}
-{{- if kindIs "map" $existing -}}
-{{- $value = get $existing $field -}}
-{{- end -}}
-{{- if and $value (not (hasKey $spec.relay $field)) -}}
-{{- $_ := set $spec.relay $field $value -}}
-{{- end -}}
+{{- if and $isKamaji (ge (int ($spec.instances | default 3)) 3) (not (hasKey $spec.relay "memberPorts")) -}}
+{{- $_ := set $spec.relay "memberPorts" true -}}
 {{- end -}}
 {{- end -}}
 {{- if $tls -}}

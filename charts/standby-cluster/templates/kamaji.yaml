@@ -50,17 +50,9 @@ metadata:
 spec:
   secretName: {{ $name }}-kamaji-server
   duration: 8760h
-  {{- /* ECDSA takes a node less CPU time for a handshake. An existing certificate keeps its key type. */}}
-  {{- $existing := dict }}
-  {{- if .Release.IsUpgrade }}
-  {{- $existing = lookup "cert-manager.io/v1" "Certificate" $namespace (printf "%s-kamaji-server" $name) }}
-  {{- end }}
-  {{- if or (not $existing) (eq (dig "spec" "privateKey" "algorithm" "" $existing) "ECDSA") }}
+  {{- /* ECDSA takes a node less CPU time for a handshake. */}}
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
   usages: [digital signature, server auth]
-  {{- else }}
-  usages: [digital signature, key encipherment, server auth]
-  {{- end }}
   dnsNames:
     - localhost
     {{- range $suffix := list "relay" "ha" "rw" "ro" "r" }}

@@ -196,12 +196,7 @@ fn force_question(mirror: &MirrorStatus) -> String {
 /// because the cutover could otherwise be neither undone nor finished. Returns `Ok` only if the
 /// cutover turns out to have finished.
 async fn undo(steps: &mut Steps<'_>, cause: Error) -> Result<String> {
-    let mut undone = steps.take(CutoverStep::Cancel).await;
-    if steps.was_refused() && !steps.is_finished() {
-        // An operator before 0.3.0 does not know that step.
-        undone = steps.take(CutoverStep::Abort).await;
-    }
-    match undone {
+    match steps.take(CutoverStep::Cancel).await {
         _ if steps.is_finished() => Ok(ALREADY_FINISHED.to_owned()),
         Ok(_) => Err(Error::Cutover {
             cause: Box::new(cause),

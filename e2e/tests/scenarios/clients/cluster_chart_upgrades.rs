@@ -1,5 +1,5 @@
 //! Upgrades of the chart `standby-cluster` change only what they are asked to: a default stays turned
-//! off, an existing relay keeps its routing, and the manual's step before a deletion keeps all values.
+//! off until the values are reset, and the manual's step before a deletion keeps all values.
 
 use serde_json::Value;
 use standby_e2e::error::{Result, ensure};
@@ -45,14 +45,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     helm(upgrade).await?;
     expect(&wanted, "--reuse-values").await?;
 
-    // This is the relay of an earlier version of the chart.
-    let add_relay = r#"kubectl patch sbc db --type=merge -p '{"spec": {"relay": {}}}'"#;
-    env.cluster.api.shell(&env.namespace, add_relay).await?;
     helm(&format!(
         "helm upgrade db charts/standby-cluster --set {VALUES}"
     ))
     .await?;
-    wanted["relay"] = serde_json::json!({});
+    wanted["relay"] = serde_json::json!({"fallback": "Direct"});
     expect(&wanted, "an upgrade with the default relay").await?;
 
     let commands = example("cluster-chart.md", "Deleting the cluster")?;

@@ -101,6 +101,23 @@ fn the_data_store_can_be_left_for_a_second_run() {
 
 #[test]
 #[ignore = "needs Helm"]
+fn the_data_store_has_the_member_ports_whenever_the_relay_has_them() {
+    for (values, ports) in [
+        ("name=", &[2385, 2386, 2387][..]),
+        ("spec.relay.memberPorts=false", &[2379]),
+        ("spec.instances=2", &[2379]),
+    ] {
+        let rendered = objects(CHART, &format!("preset=kamaji,{values}"));
+        let expected: Vec<_> = (ports.iter())
+            .map(|port| format!("db-relay.shop.svc:{port}"))
+            .collect();
+        let store = of_kind(&rendered, "DataStore").remove(0);
+        assert_eq!(store["spec"]["endpoints"], json!(expected), "{values}");
+    }
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn the_preset_kamaji_replaces_only_the_default_memory() {
     for (values, request, limit) in [
         ("name=", "2Gi", "2Gi"),

@@ -108,12 +108,6 @@ impl<'a> Steps<'a> {
         is_active.then_some(request.token)
     }
 
-    /// Whether the operator has refused the last request.
-    pub(super) fn was_refused(&self) -> bool {
-        let row = self.request().and_then(|request| self.row(&request));
-        row.is_some_and(|row| row.outcome == OrderOutcome::Refused)
-    }
-
     pub(super) fn force_advice(&self) -> String {
         format!(
             "If etcd is lost for good, `kubectl standby cutover {} -n {} --accept-data-loss --cluster \

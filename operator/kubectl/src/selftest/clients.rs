@@ -164,6 +164,6 @@ fn not_running(name: &str, pod: &Value) -> Finding {
             "{name} does not run: {}",
             cause.unwrap_or("it is still starting")
         ),
-        "the pod needs a free host, and a node image of version 0.6.0 or later that it can pull",
+        "the pod needs a free host, and a node image that it can pull",
     )
 }

@@ -202,18 +202,6 @@ async fn interrupt_with_a_stopped_source_leaves_a_cutover_that_can_finish() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_operator_gets_an_abort() {
-    let server = following(&[(Cancel, "Refused", "Frozen")]);
-    let hint = interact(&server, &[true, false])
-        .await
-        .unwrap_err()
-        .hint()
-        .unwrap();
-    assert!(hint.contains("left no alarm"), "{hint}");
-    assert_eq!(steps(&server), [Check, Freeze, Cancel, Abort]);
-}
-
-#[tokio::test(start_paused = true)]
 async fn abort_without_the_source_prints_the_command_that_forces_the_cutover() {
     let server = following(&[(Abort, "Accepted", "Thawing")]);
     let hint = error(&server, "cutover --abort").await.hint().unwrap();
