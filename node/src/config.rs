@@ -186,7 +186,12 @@ pub struct Config {
 
     /// YAML file with values for these flags, keyed by flag name without the leading dashes. Flags
     /// and environment variables take precedence.
-    #[arg(long, env = "STANDBY_CONFIG", value_name = "FILE")]
+    #[arg(
+        long,
+        visible_alias = "config-file",
+        env = "STANDBY_CONFIG",
+        value_name = "FILE"
+    )]
     pub config: Option<PathBuf>,
 
     /// The flag for network file systems.

@@ -17,6 +17,7 @@ pub mod entry;
 pub mod feed;
 pub mod forward;
 pub mod ids;
+pub mod input;
 mod latency;
 pub mod log_index;
 pub mod message;

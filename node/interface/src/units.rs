@@ -1,6 +1,6 @@
 //! Parses sizes and durations as users type them.
 
-use jiff::SignedDuration;
+use standby_core::input;
 
 /// Parses a size in bytes, such as `2Gi`, `1.5GB`, `1e+08` or `100_000`. As in Kubernetes, `G` is
 /// decimal and `Gi` is binary.
@@ -33,21 +33,18 @@ pub fn parse_count(text: &str) -> Result<u64, String> {
     scaled(text.trim(), 1).ok_or_else(|| "must be a whole number".to_owned())
 }
 
-/// Parses a duration such as `30s` or `1h30m` into milliseconds. A bare number is milliseconds.
+/// Parses a duration with a unit into milliseconds.
+pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
+    let duration = input::duration(text)?;
+    // A fraction of a millisecond must not turn into 0, which often means "never".
+    let is_exact = duration.subsec_nanos().is_multiple_of(1_000_000);
+    let whole = u64::try_from(duration.as_millis()).ok();
+    (whole.filter(|_| is_exact)).ok_or_else(|| "must be whole milliseconds".to_owned())
+}
+
+/// Parses the value of a flag whose name ends in `-ms`, where a bare number is milliseconds.
 pub fn parse_milliseconds(text: &str) -> Result<u64, String> {
-    let with_unit = || {
-        let duration = text.trim().parse::<SignedDuration>().ok()?;
-        // A fraction of a millisecond must not turn into 0, which often means "never".
-        let is_exact = duration.subsec_nanos() % 1_000_000 == 0;
-        u64::try_from(duration.as_millis())
-            .ok()
-            .filter(|_| is_exact)
-    };
-    let expected = || "must be milliseconds, or a duration such as 30s, 5m or 1h".to_owned();
-    parse_count(text)
-        .ok()
-        .or_else(with_unit)
-        .ok_or_else(expected)
+    parse_count(text).or_else(|_| parse_duration_ms(text))
 }
 
 /// Multiplies a decimal number by `unit`. Without a unit, it must be whole.

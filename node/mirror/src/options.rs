@@ -117,18 +117,9 @@ impl SourceOptions {
     pub(crate) fn credentials(&self) -> Result<Credentials> {
         let files = self.files()?;
         let invalid = |what: &str| Error::configuration(format!("{FLAG}: {what}"));
-        let content = |name: &str| {
-            let bytes = files.get(name)?;
-            Some(
-                bytes
-                    .strip_prefix("\u{feff}".as_bytes())
-                    .unwrap_or(bytes)
-                    .to_vec(),
-            )
-        };
-        let pem = |name: &str| Some(PemFile::new(FLAG, name.into(), content(name)?));
+        let pem = |name: &str| Some(PemFile::new(FLAG, name.into(), files.get(name)?));
         let text = |name: &str| {
-            let text = content(name).map(String::from_utf8).transpose();
+            let text = files.get(name).cloned().map(String::from_utf8).transpose();
             text.map_err(|_| invalid(&format!("{name} must be UTF-8 text")))
         };
         let mut tls = trusting(pem("ca.crt").as_ref())?;
@@ -171,10 +162,7 @@ impl SourceOptions {
         let flags = [
             ("ca.crt", " --cacert=ca.crt".to_owned()),
             ("tls.crt", " --cert=tls.crt --key=tls.key".to_owned()),
-            (
-                "password",
-                format!(" --user={}", quoted(user.trim_start_matches('\u{feff}'))),
-            ),
+            ("password", format!(" --user={}", quoted(&user))),
         ];
         let flags: String = flags
             .into_iter()

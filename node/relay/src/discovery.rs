@@ -88,23 +88,23 @@ pub async fn follow_file(state: Arc<State>, index: usize, path: PathBuf) {
 }
 
 fn read_addresses(path: &Path) -> io::Result<Vec<NodeAddress>> {
-    let mut text = String::new();
+    let mut contents = Vec::new();
     let mut file = File::open(path)?.take(NODES_FILE_BYTES_MAX + 1);
-    file.read_to_string(&mut text)?;
+    file.read_to_end(&mut contents)?;
     if file.limit() == 0 {
         let problem = format!("it has more than {NODES_FILE_BYTES_MAX} bytes");
         return Err(io::Error::other(problem));
     }
-    parse_addresses(&text).map_err(io::Error::other)
+    parse_addresses(&contents).map_err(io::Error::other)
 }
 
-fn parse_addresses(text: &str) -> Result<Vec<NodeAddress>, String> {
+fn parse_addresses(file: &[u8]) -> Result<Vec<NodeAddress>, String> {
     let parse = |line: &str| {
         let seed = line.parse::<Seed>().ok()?;
         Some(seed.at(seed.host.parse().ok()?))
     };
-    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
-    (lines.zip(1..))
+    let text = standby_core::input::text(file)?;
+    (text.lines().map(str::trim).zip(1..))
         .filter(|(line, _)| !line.is_empty() && !line.starts_with('#'))
         .map(|(line, number)| {
             parse(line).ok_or_else(|| format!("line {number} must be IP:PORT[:PROBE_PORT]"))

@@ -50,3 +50,24 @@ fn mistyped_or_misplaced_command_is_a_usage_error() {
         assert!(error.to_string().contains(expected), "{line}: {error}");
     }
 }
+
+#[test]
+fn the_archivers_durations_need_a_unit() {
+    for flag in ["retention", "base-interval", "deletion-delay", "interval"] {
+        let error = parse(&format!("archive --{flag} 300")).unwrap_err();
+        assert!(error.to_string().contains("with a unit"), "{error}");
+    }
+    assert!(parse("archive --retention 30d --interval 10s").is_ok());
+}
+
+#[test]
+fn a_restore_takes_a_relative_time() {
+    let restore = |time| {
+        parse(&format!(
+            "restore --data-dir d --interface etcd --time {time}"
+        ))
+    };
+    assert!(restore("10m").is_ok());
+    let error = restore("2027-01-08T16:59:50").unwrap_err().to_string();
+    assert!(error.contains("with a zone, such as"), "{error}");
+}

@@ -326,6 +326,33 @@ fn environment_overrides_the_file() {
 }
 
 #[test]
+fn etcds_file_sets_what_the_flags_take_and_one_error_lists_the_rest() {
+    let taken = "name: 007\nwal-dir:\ncors: ''\nlog-level: off\nstandalone: yes\ndata-dir: d\n\
+                 watch-progress-notify-interval: 5000000000\n\
+                 cipher-suites: [\n  TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,\n  \
+                 TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384\n]\n\
+                 client-transport-security:\n  <<: {cert-file: c, key-file: k}\n  \
+                 trusted-ca-file: t\n  client-cert-auth: on\n  auto-tls: false\n";
+    let (_dir, name) = file(taken);
+    let marked = format!("\u{feff}{taken}");
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&name, utf16).expect("write the file");
+    let config = parse(&["--config-file", &name]).expect("valid file");
+    assert_eq!((&*config.name, &*config.log_level), ("007", "off"));
+    assert_eq!(config.tls.cert_file.as_deref(), Some(Path::new("c")));
+    assert!(config.standalone && config.tls.client_cert_auth);
+    assert_eq!(config.tls.cipher_suites.expect("two suites").len(), 2);
+    assert_eq!(config.etcd.watch_progress_interval_ms, Some(5_000));
+
+    let rest = "election-timeout: 1000\nlog-outputs: [stderr]\n\
+                peer-transport-security: {cert-file: p}\n";
+    let (_dir, name) = file(&format!("{taken}{rest}"));
+    let error = parse(&[&format!("--config-file={name}")]).expect_err("keys for Raft");
+    let keys = ": election-timeout, log-outputs, peer-transport-security\n";
+    assert!(error.contains(keys), "{error}");
+}
+
+#[test]
 fn unknown_key_in_the_file_is_rejected() {
     let (_dir, name) = file("data-directory: x\n");
     let error = parse(&["--standalone", "--config", &name]);

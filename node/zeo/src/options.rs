@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ArgAction;
 use croner::Cron;
 use croner::parser::{CronParser, Seconds};
-use jiff::SignedDuration;
+use standby_core::input;
 
 /// The encoding that the server announces to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -163,7 +163,7 @@ impl ServerOptions {
 fn duration(text: &str) -> Result<Duration, String> {
     let parsed = match text.parse::<f64>() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => (text.parse::<SignedDuration>().ok()).and_then(|given| given.try_into().ok()),
+        Err(_) => input::duration(text).ok(),
     };
     (parsed.filter(|duration| !duration.is_zero()))
         .ok_or_else(|| "expected a positive duration such as 30s, 5m or 1h30m".to_owned())

@@ -85,7 +85,7 @@ impl Bench<'_> {
         cluster.enable_backups().await?;
         let mut flags = self.store_flags(prefix);
         flags.extend([
-            format!("--interval={}", self.options.interval_ms),
+            format!("--interval={}ms", self.options.interval_ms),
             self.keys_flag()?,
         ]);
         let archiver = cluster.start_archiver(&flags).await?;

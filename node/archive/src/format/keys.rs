@@ -4,7 +4,7 @@ use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 
 use crate::error::{Error, Result};
-use crate::files::Files;
+use crate::files::{Files, value};
 use crate::limits::KEY_MIN_BYTES;
 
 /// The file that names the key for new objects.
@@ -13,6 +13,7 @@ const CURRENT: &str = "current";
 /// Keys by ID. Without any, objects are not encrypted.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keys {
+    /// The files as they were saved.
     all: Files,
     current: Option<String>,
 }
@@ -21,8 +22,9 @@ impl Keys {
     /// Takes each file as a key whose ID is the file's name.
     pub fn from_files(mut all: Files) -> Result<Self> {
         let invalid = |what: String| Error::configuration(format!("--encryption-dir: {what}"));
-        let named = all.remove(CURRENT);
-        for (id, key) in &all {
+        let named = all.remove(CURRENT).map(|file| value(&file));
+        for (id, file) in &all {
+            let key = file.trim_ascii();
             if key.len() < KEY_MIN_BYTES || id.len() > usize::from(u8::MAX) {
                 return Err(invalid(format!(
                     "the key {id:?} has {} bytes, but needs at least {KEY_MIN_BYTES} and a name of \
@@ -59,10 +61,36 @@ impl Keys {
         self.all.keys().collect()
     }
 
-    /// The key of the one object with this random `salt`.
-    pub(super) fn derive(&self, id: &str, salt: &[u8]) -> Option<LessSafeKey> {
-        let secret = Salt::new(HKDF_SHA256, salt).extract(self.all.get(id)?);
-        let key = secret.expand(&[b"standby-archive"], &AES_256_GCM).ok()?;
-        Some(LessSafeKey::new(UnboundKey::from(key)))
+    /// The keys that the one object with this random `salt` may have. New objects get the first.
+    pub(super) fn derive(
+        &self,
+        id: &str,
+        salt: &[u8],
+    ) -> Option<impl Iterator<Item = LessSafeKey>> {
+        let salt = Salt::new(HKDF_SHA256, salt);
+        let readings = readings(self.all.get(id)?).into_iter();
+        Some(readings.map(move |key| {
+            let secret = salt.extract(&key);
+            let key = secret.expand(&[b"standby-archive"], &AES_256_GCM);
+            let key = key.expect("HKDF can produce 32 bytes");
+            LessSafeKey::new(UnboundKey::from(key))
+        }))
     }
+}
+
+/// The key in `file`, and then what versions up to 0.9.0 took for it: the undecoded bytes of this
+/// file, or of one in which an editor saved the same key with a byte order mark.
+fn readings(file: &[u8]) -> Vec<Vec<u8>> {
+    let key = value(file);
+    let mut saved = vec![file.to_vec()];
+    if let Ok(key) = str::from_utf8(&key) {
+        for line_end in ["\r\n", "\n", ""] {
+            let text = format!("\u{feff}{key}{line_end}");
+            saved.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+            saved.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+            saved.push(text.into_bytes());
+        }
+    }
+    let undecoded = saved.iter().map(|file| file.trim_ascii().to_vec());
+    std::iter::once(key).chain(undecoded).collect()
 }

@@ -22,11 +22,11 @@ const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
 
 /// Each key encrypts one object, so the nonce need not vary.
-fn nonce() -> Nonce {
+pub(super) fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
 
-fn associated_data(name: &str, header: &[u8]) -> Aad<Vec<u8>> {
+pub(super) fn associated_data(name: &str, header: &[u8]) -> Aad<Vec<u8>> {
     Aad::from([header, name.as_bytes()].concat())
 }
 
@@ -74,7 +74,8 @@ pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes
         out.put_slice(payload);
     }
     if !id.is_empty() {
-        let key = keys.derive(id, &salt).ok_or_else(failed)?;
+        let key = keys.derive(id, &salt).and_then(|mut keys| keys.next());
+        let key = key.ok_or_else(failed)?;
         let (header, body) = out.split_at_mut(header_bytes);
         let tag = key.seal_in_place_separate_tag(nonce(), associated_data(name, header), body);
         out.put_slice(tag.map_err(|_| failed())?.as_ref());
@@ -115,7 +116,7 @@ pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
     }
     let body = match id_bytes {
         0 => bytes.split_off(FIXED_BYTES),
-        _ => decrypt(name, bytes, id_bytes, keys)?,
+        _ => decrypt(name, &bytes, id_bytes, keys)?,
     };
     let payload = match compression {
         STORED => Some(body),
@@ -125,10 +126,9 @@ pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
     payload.ok_or_else(|| Error::damaged(name, "its payload does not have the recorded size"))
 }
 
-fn decrypt(name: &str, bytes: Bytes, id_bytes: usize, keys: &Keys) -> Result<Bytes> {
-    let mut bytes = Vec::from(bytes);
+fn decrypt(name: &str, bytes: &[u8], id_bytes: usize, keys: &Keys) -> Result<Bytes> {
     let header_bytes = FIXED_BYTES + id_bytes + SALT_BYTES;
-    let Some((header, body)) = bytes.split_at_mut_checked(header_bytes) else {
+    let Some((header, body)) = bytes.split_at_checked(header_bytes) else {
         return Err(Error::damaged(name, "its header is truncated"));
     };
     let (id, salt) = header[FIXED_BYTES..].split_at(id_bytes);
@@ -137,12 +137,16 @@ fn decrypt(name: &str, bytes: Bytes, id_bytes: usize, keys: &Keys) -> Result<Byt
         let message = format!("the object {name} is encrypted with the key {id:?}, {what}");
         Error::new(WRONG_KEY, message)
     };
-    let key = keys.derive(&id, salt);
-    let key = key.ok_or_else(|| wrong(format!("but the given keys are {:?}", keys.ids())))?;
-    let opened = key.open_in_place(nonce(), associated_data(name, header), body);
-    let opened = opened.map_err(|_| wrong("but the given key of that name differs".into()))?;
-    let end = header_bytes + opened.len();
-    Ok(Bytes::from(bytes).slice(header_bytes..end))
+    let missing = || wrong(format!("but the given keys are {:?}", keys.ids()));
+    let mut candidates = keys.derive(&id, salt).ok_or_else(missing)?;
+    let opened = candidates.find_map(|key| {
+        // A failed attempt destroys its buffer.
+        let mut body = body.to_vec();
+        let opened = key.open_in_place(nonce(), associated_data(name, header), &mut body);
+        let size = opened.ok()?.len();
+        Some(Bytes::from(body).slice(..size))
+    });
+    opened.ok_or_else(|| wrong("but the given key of that name differs".into()))
 }
 
 /// Never allocates more than `size`, and that only within the limit.

@@ -216,3 +216,47 @@ proptest! {
         decode_anything(&[bytes, noise].concat());
     }
 }
+
+/// Encrypts as 0.9.0 did, whose key was the file's bytes without surrounding ASCII whitespace.
+fn sealed_with_undecoded(file: &[u8], payload: &[u8]) -> Bytes {
+    use ring::{aead, hkdf};
+    let mut header = sealed(payload, &keys(&[("k", "x")]).unwrap()).to_vec();
+    header.truncate(header.len() - payload.len() - 16 - checksum("", &[]).as_ref().len());
+    let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &header[header.len() - 32..]);
+    let secret = salt.extract(file.trim_ascii());
+    let key = secret.expand(&[b"standby-archive"], &aead::AES_256_GCM);
+    let key = aead::LessSafeKey::new(key.unwrap().into());
+    let mut body = payload.to_vec();
+    let data = object::associated_data("a", &header);
+    (key.seal_in_place_append_tag(object::nonce(), data, &mut body)).unwrap();
+    let sum = checksum("a", &[&header, &body]);
+    [&header, &body, sum.as_ref()].concat().into()
+}
+
+#[test]
+fn a_key_is_the_same_in_any_encoding_and_opens_what_its_undecoded_file_encrypted() {
+    let from_file = |file: &[u8]| {
+        let files = [("k", file), ("current", b"\xff\xfek\0\r\0\n\0")];
+        Keys::from_files(files.map(|(id, it)| (id.into(), it.into())).into()).unwrap()
+    };
+    let opens = |object: &Bytes, keys| object::open("a", object.clone(), keys) == Ok("1".into());
+    let key = "x".repeat(32);
+    let noted = from_file(key.as_bytes());
+    for end in ["", "\n", "\r\n", " \r\n\r\n"] {
+        let text = format!("\u{feff}{key}{end}");
+        for file in [
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            text.clone().into_bytes(),
+        ] {
+            let saved = from_file(&file);
+            let (new, old) = (sealed(b"1", &saved), sealed_with_undecoded(&file, b"1"));
+            assert!(object::open("a", old.clone(), &saved).is_ok(), "{file:?}");
+            assert!(opens(&old, &noted) || end.len() > 2, "{file:?}");
+            assert!(opens(&new, &noted), "{file:?}");
+        }
+    }
+    let binary = [0xff; 32];
+    let old = sealed_with_undecoded(&binary, b"1");
+    assert!(object::open("a", old, &from_file(&binary)).is_ok());
+}

@@ -122,7 +122,8 @@ impl StoreOptions {
             Some(files) => files,
             None => self.credentials_in(environment)?,
         };
-        let keys = read("--encryption-dir", &self.encryption_dir)?.map(Keys::from_files);
+        let keys = (self.encryption_dir.as_deref())
+            .map(|dir| Keys::from_files(files::read_dir_verbatim("--encryption-dir", dir)?));
         Ok(Secrets {
             credentials,
             authorities: read("--ca-dir", &self.ca_dir)?.unwrap_or_default(),
@@ -153,7 +154,7 @@ impl StoreOptions {
             let key = files::read(Path::new(&path)).map_err(|error| {
                 Error::configuration(format!("{GOOGLE_KEY_PATH}: cannot read {path}: {error}"))
             })?;
-            credentials.insert(GOOGLE_KEY.to_owned(), key);
+            credentials.insert(GOOGLE_KEY.to_owned(), files::value(&key));
         }
         Ok(credentials)
     }

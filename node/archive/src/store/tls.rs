@@ -19,7 +19,7 @@ pub(super) fn config(ca_dir: Option<&Files>) -> Result<ClientConfig> {
     let mut roots = public_roots();
     let mut pinned = Vec::new();
     for (name, pem) in ca_dir.into_iter().flatten() {
-        let file = PemFile::new("--ca-dir", name.into(), pem.clone());
+        let file = PemFile::new("--ca-dir", name.into(), pem);
         pinned.extend(file.add_to(&mut roots).map_err(Error::configuration)?);
     }
     if ca_dir.is_some() && pinned.is_empty() {

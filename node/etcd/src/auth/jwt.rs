@@ -12,7 +12,8 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::Signer;
 use serde_json::{Value, json};
-use standby_interface::units::parse_milliseconds;
+use standby_core::input::text_or_binary;
+use standby_interface::units::parse_duration_ms;
 
 use crate::limits::TOKEN_TTL_S;
 
@@ -52,7 +53,7 @@ impl Jwt {
         given.retain(|_, value| !value.is_empty());
         let algorithm = given.get("sign-method").and_then(|name| name.parse().ok());
         let algorithm = algorithm.ok_or_else(|| format!("sign-method must be {METHODS}"))?;
-        let ttl = given.get("ttl").map(|text| parse_milliseconds(text));
+        let ttl = given.get("ttl").map(|text| parse_duration_ms(text));
         let ttl = ttl.transpose().map_err(|why| format!("ttl {why}"))?;
         let read = |name: &str| {
             let read = |path| std::fs::read(path).map_err(|why| format!("{name} {path}: {why}"));
@@ -60,7 +61,7 @@ impl Jwt {
         };
         let private = read("priv-key")?;
         let public = read("pub-key")?;
-        let (signing, verifying) = keys(algorithm, private.as_deref(), public)?;
+        let (signing, verifying) = keys(algorithm, private.as_deref(), public.as_deref())?;
         let jwt = Self {
             algorithm,
             signing,
@@ -109,7 +110,7 @@ impl Jwt {
 fn keys(
     algorithm: Algorithm,
     private: Option<&[u8]>,
-    mut public: Option<Vec<u8>>,
+    public: Option<&[u8]>,
 ) -> Result<(Option<SigningKey>, DecodingKey), String> {
     let scheme = match algorithm {
         Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
@@ -129,9 +130,10 @@ fn keys(
         Algorithm::EdDSA => SignatureScheme::ED25519,
     };
     let mut signing = None;
-    if let Some(pem) = private {
+    let mut public = public.map(text_or_binary);
+    if let Some(pem) = private.map(text_or_binary) {
         let unusable = || format!("priv-key is not a PEM private key for {algorithm:?}");
-        let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| unusable())?;
+        let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| unusable())?;
         let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| unusable())?;
         let signer = key.choose_scheme(&[scheme]).ok_or_else(unusable)?;
         signing = Some(SigningKey::Private(signer.into()));

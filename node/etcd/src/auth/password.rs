@@ -125,26 +125,23 @@ impl Passwords {
     }
 }
 
-/// Reads the password of `--root-password-file`, without a byte order mark and trailing line ends.
+/// Reads the password of `--root-password-file`.
 pub(crate) fn read_password_file(path: &Path) -> Result<Bytes, String> {
     let fail =
         |why: &dyn std::fmt::Display| format!("--root-password-file: {}: {why}", path.display());
-    let mut text = Vec::new();
-    let limit = 2 * PASSWORD_BYTES_MAX as u64;
-    let read = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut text));
-    read.map_err(|error| fail(&error))?;
-    if let Some(rest) = text.strip_prefix("\u{feff}".as_bytes()) {
-        text = rest.to_vec();
-    }
-    while matches!(text.last(), Some(b'\n' | b'\r')) {
-        text.pop();
-    }
-    if !(1..=PASSWORD_BYTES_MAX).contains(&text.len()) || str::from_utf8(&text).is_err() {
+    let mut contents = Vec::new();
+    // UTF-16 takes twice the bytes, and the file may have a mark and line ends.
+    let limit = 4 * PASSWORD_BYTES_MAX as u64;
+    std::fs::File::open(path)
+        .and_then(|file| file.take(limit).read_to_end(&mut contents))
+        .map_err(|error| fail(&error))?;
+    let password = standby_core::input::password(&contents).map_err(|why| fail(&why))?;
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         return Err(fail(&format_args!(
             "the password must be UTF-8 text of 1 to {PASSWORD_BYTES_MAX} bytes"
         )));
     }
-    Ok(text.into())
+    Ok(password.into())
 }
 
 #[cfg(test)]

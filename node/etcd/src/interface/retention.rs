@@ -1,6 +1,6 @@
 //! How much history automatic compaction keeps, and etcd's flags for that.
 
-use standby_interface::units::{parse_count, parse_milliseconds};
+use standby_interface::units::{parse_count, parse_duration_ms};
 
 use crate::limits::COMPACTION_PERIOD_MIN_MS;
 
@@ -69,7 +69,7 @@ impl CompactionOptions {
 fn period(hours: Option<u64>, text: &str) -> Option<Retention> {
     let period_ms = match hours {
         Some(hours) => hours.checked_mul(HOUR_MS)?,
-        None => parse_milliseconds(text).ok()?,
+        None => parse_duration_ms(text).ok()?,
     };
     match period_ms {
         0 => Some(Retention::All),

@@ -43,11 +43,8 @@ pub struct PemFile {
 
 impl PemFile {
     /// A file that the caller has read.
-    pub fn new(flag: &'static str, path: PathBuf, mut bytes: Vec<u8>) -> Self {
-        // A byte order mark would hide the first section.
-        if let Some(rest) = bytes.strip_prefix("\u{feff}".as_bytes()) {
-            bytes = rest.to_vec();
-        }
+    pub fn new(flag: &'static str, path: PathBuf, bytes: &[u8]) -> Self {
+        let bytes = standby_core::input::text_or_binary(bytes);
         Self { flag, path, bytes }
     }
 
@@ -55,7 +52,7 @@ impl PemFile {
     pub fn read(flag: &'static str, path: impl Into<PathBuf>) -> Result<Self, PemError> {
         let path = path.into();
         match std::fs::read(&path) {
-            Ok(bytes) => Ok(Self::new(flag, path, bytes)),
+            Ok(bytes) => Ok(Self::new(flag, path, &bytes)),
             Err(error) => Err(PemError::Read(flag, path, error)),
         }
     }

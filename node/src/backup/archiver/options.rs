@@ -7,7 +7,7 @@ use clap::Args;
 use standby_archive::{Error, Result, StoreOptions};
 use standby_control::CONTROL_PORT;
 use standby_core::feed::{Source, SourceKind};
-use standby_interface::units::parse_milliseconds;
+use standby_interface::units::parse_duration_ms;
 
 use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_BASE_EVERY_MS, ARCHIVE_INTERVAL_MS};
@@ -36,11 +36,11 @@ pub struct Options {
 
     /// Take a base backup when the newest is this old. Default: 24h with --source; otherwise the
     /// operator requests them.
-    #[arg(long, value_name = "DURATION", value_parser = parse_milliseconds)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration_ms)]
     base_interval: Option<u64>,
 
     /// Any time this far back stays restorable. At least two base backups are kept.
-    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse_milliseconds)]
+    #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse_duration_ms)]
     pub(super) retention: u64,
 
     /// Also keep the last verified base backup and everything after it.
@@ -48,7 +48,7 @@ pub struct Options {
     pub(super) keep_verified: bool,
 
     /// Expired objects are deleted only after this long, so that a running restore finds them.
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_milliseconds)]
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
     pub(super) deletion_delay: u64,
 
     /// The cluster from whose archive this one was restored. A later restore from the same --url
@@ -83,9 +83,9 @@ fn cluster_id(text: &str) -> Result<String, &'static str> {
 }
 
 fn interval(text: &str) -> Result<u64, String> {
-    let given = Some(parse_milliseconds(text)?).filter(|ms| ARCHIVE_INTERVAL_MS.contains(ms));
+    let given = Some(parse_duration_ms(text)?).filter(|ms| ARCHIVE_INTERVAL_MS.contains(ms));
     let (min, max) = ARCHIVE_INTERVAL_MS.into_inner();
-    given.ok_or_else(|| format!("must be from {min} to {max} ms"))
+    given.ok_or_else(|| format!("must be from {min}ms to {max}ms"))
 }
 
 impl Options {

@@ -142,9 +142,8 @@ fn base(text: &str) -> Result<BaseId, &'static str> {
 }
 
 fn time(text: &str) -> Result<u64, &'static str> {
-    let time = text.parse::<jiff::Timestamp>().ok();
-    let unix_ms = time.and_then(|time| time.as_millisecond().try_into().ok());
-    unix_ms.ok_or("must be a time with a zone, such as 2026-12-24T18:00:00Z")
+    let time = standby_core::input::time(text, jiff::Timestamp::now())?;
+    u64::try_from(time.as_millisecond()).map_err(|_| "must not be before 1970")
 }
 
 fn tid(text: &str) -> Result<u64, &'static str> {

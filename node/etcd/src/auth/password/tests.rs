@@ -74,4 +74,7 @@ fn a_password_file_loses_its_line_end_and_errors_do_not_quote_it() {
     assert!(read("\n").unwrap_err().contains("1 to 72 bytes"));
     let error = read(&"secret".repeat(13)).unwrap_err();
     assert!(error.starts_with("--root-password-file") && !error.contains("secret"));
+    let utf16 = [&b"\xff\xfe"[..], &b"a\0".repeat(72), b"\r\0\n\0"].concat();
+    std::fs::write(file.path(), utf16).unwrap();
+    assert_eq!(read_password_file(file.path()).unwrap(), "a".repeat(72));
 }

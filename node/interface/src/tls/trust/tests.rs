@@ -7,7 +7,7 @@ use crate::tls::PemFile;
 
 fn trusting(cas: &[&Ca]) -> Arc<dyn ClientCertVerifier> {
     let bundle: String = cas.iter().map(|ca| ca.own.0.as_str()).collect();
-    let file = PemFile::new("--flag", "ca.crt".into(), bundle.into_bytes());
+    let file = PemFile::new("--flag", "ca.crt".into(), bundle.as_bytes());
     file.chain_verifier().unwrap()
 }
 

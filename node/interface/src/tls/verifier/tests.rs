@@ -136,7 +136,7 @@ fn a_listed_client_logs_in_but_cannot_issue() {
 fn the_operator_and_the_mirror_are_no_clients() {
     let cluster = Ca::new("cluster");
     let user = Ca::new("user");
-    let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own.0.clone().into_bytes());
+    let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own.0.as_bytes());
     let verifier = ClientVerifier::like_etcd(Some(&file(&cluster)), Some(&file(&user)), None, None);
     let verifier = verifier.unwrap().unwrap();
     for identity in CONTROL_IDENTITIES {

@@ -70,7 +70,7 @@ fn an_intermediate_of_an_expired_ca_must_be_listed_itself() {
 #[test]
 fn the_clusters_ca_is_trusted_whatever_its_dates() {
     let [cluster, user] = ["cluster", "user"].map(Ca::new);
-    let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own_until(2001).0.into());
+    let file = |ca: &Ca| PemFile::new("--flag", "ca.crt".into(), ca.own_until(2001).0.as_bytes());
     let verifier = ClientVerifier::like_etcd(Some(&file(&cluster)), Some(&file(&user)), None, None);
     let verifier = verifier.unwrap().unwrap();
     assert_eq!(verify(&verifier, &cluster.issue(1, "a", &[])), Ok(()));

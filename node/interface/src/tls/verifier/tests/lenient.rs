@@ -57,7 +57,7 @@ fn such_a_client_connects_only_with_its_own_key() {
     let server = ca.issue(1, "server", &["server"]);
     for change in ADMITTED {
         let client = issue(&ca, change);
-        let file = |text: &str| PemFile::new("--flag", "file".into(), text.into());
+        let file = |text: &str| PemFile::new("--flag", "file".into(), text.as_bytes());
         assert!(file(&client.0).with_key(&file(&client.1)).is_ok());
         assert!(file(&client.0).with_key(&file(&server.1)).is_err());
         let other_key = (client.0.clone(), server.1.clone());

@@ -18,7 +18,7 @@ fn fixture(name: &str) -> Pair {
 }
 
 fn file(text: &str) -> PemFile {
-    PemFile::new("--flag", "file".into(), text.into())
+    PemFile::new("--flag", "file".into(), text.as_bytes())
 }
 
 /// Does not check that the key belongs to the certificate.
