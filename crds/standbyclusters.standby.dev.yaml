@@ -1807,6 +1807,9 @@ spec:
                     - Delete
                     - Retain
                     type: string
+                  hibernateOnLocalDisks:
+                    description: Lets the cluster hibernate although its volumes are on the local disks of cloud hosts. Set it only if no autoscaler removes those hosts once they are idle, because the data goes with them.
+                    type: boolean
                   maxSize:
                     description: Lets the operator expand the volumes up to this size, by half each time that one is 80 % full. The storage class must allow expansion.
                     maxLength: 32
@@ -2719,11 +2722,6 @@ spec:
                         group:
                           description: The replica group. Unset for the cluster's own nodes.
                           type: string
-                        hashAliases:
-                          additionalProperties:
-                            type: string
-                          description: 'For an entry that was derived from a running pod: its hash, and that pod''s if it differs.'
-                          type: object
                         image:
                           description: The node image.
                           type: string
@@ -2757,11 +2755,6 @@ spec:
                         group:
                           description: The replica group. Unset for the cluster's own nodes.
                           type: string
-                        hashAliases:
-                          additionalProperties:
-                            type: string
-                          description: 'For an entry that was derived from a running pod: its hash, and that pod''s if it differs.'
-                          type: object
                         image:
                           description: The node image.
                           type: string

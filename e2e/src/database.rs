@@ -11,10 +11,9 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use kube::{Client, ResourceExt};
 
-use standby_api::names;
 use standby_api::reasons::ConditionReason;
 use standby_api::site::SiteRole;
-use standby_api::v1alpha1::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus};
+use standby_api::{FailoverStatus, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::Cluster;
 use crate::command::poll_until;

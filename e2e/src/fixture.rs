@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use futures::future::LocalBoxFuture;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
+use standby_api::StandbyClusterStatus;
 use standby_api::reasons::Fault;
-use standby_api::v1alpha1::StandbyClusterStatus;
 
 use crate::cluster::Cluster;
 use crate::command::poll_until;

@@ -11,7 +11,7 @@ use kube::api::{Api, DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, P
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use kube::{Client, Config, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use tokio::process::Command;
 
 use crate::command::{self, poll_until};

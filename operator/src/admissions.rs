@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
-use standby_api::v1alpha1::UpgradeState;
+use standby_api::UpgradeState;
 use standby_operator_core::reconciler::fleet::{Standing, admit};
 use standby_operator_core::spec::validate::Settings;
 

@@ -13,7 +13,9 @@ use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use standby_api::v1alpha1::{BackupStatus, MirrorStatus, StandbyClusterStatus};
+use standby_api::StandbyClusterStatus;
+use standby_api::backup::BackupStatus;
+use standby_api::migration::MirrorStatus;
 
 use self::backups::{BACKUPS, MIRRORS, StatusMetrics};
 use self::clusters::Clusters;

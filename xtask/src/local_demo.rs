@@ -14,13 +14,11 @@ pub fn run(arguments: &[String]) -> Result<()> {
     // that they do not replace those of the tests.
     let target = cargo::built_binary("..")?.canonicalize()?;
     let output = target.join("demo");
-    let host = cargo::output(Command::new("rustc").args(["--print", "host-tuple"]))?;
-    let binary = output.join(&host).join("debug/standby-demo");
+    let binary = output.join("debug/standby-demo");
     cargo::run(
         cargo::command("build")
             .env("CARGO_BUILD_BUILD_DIR", target)
             .env("CARGO_TARGET_DIR", output)
-            .args(["--target", &host])
             .arg("--config")
             .arg(cargo::root().join("xtask/demo-profile.toml"))
             .args(["--package=standby-demo", "--package=standby-node"])

@@ -175,13 +175,6 @@ fn lints(jobs: &mut Jobs, options: &Options) -> Result<()> {
     jobs.run("Rust lints", || {
         cargo::run(whole_workspace("clippy").args(["--all-targets", "--", "-D", "warnings"]))
     })?;
-    jobs.run("the public crate's documentation", || {
-        cargo::run(
-            cargo::command("doc")
-                .args(["--package=standby-api", "--no-deps"])
-                .env("RUSTDOCFLAGS", "-D warnings"),
-        )
-    })?;
     jobs.run("Go and Python lints", || {
         lint::run(cargo::root(), options.full)
     })

@@ -14,9 +14,8 @@ mod source;
 use std::path::Path;
 
 use anyhow::Result;
-use standby_api::v1alpha1::reasons::{
-    BackupReason, ConditionReason, EventReason, Fault, GroupReason, HealthReason, RelayReason,
-    SiteReason, StorageReason,
+use standby_api::reasons::{
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, Phase, RelayReason, SiteReason,
 };
 
 pub use item::{Item, Surface};
@@ -101,14 +100,15 @@ pub fn strings(root: &Path) -> Result<Vec<Item>> {
 
 /// The reasons and faults of the `standby-api` that this crate is built with.
 fn reasons() -> impl Iterator<Item = Item> {
-    let conditions = (ConditionReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(BackupReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(GroupReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(HealthReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(RelayReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(StorageReason::ALL.iter().map(|reason| reason.as_str()))
-        .chain(SiteReason::ALL.iter().map(|reason| reason.as_str()))
-        .map(|reason| Item::new(format!("reason condition {reason}")));
+    let conditions = (ConditionReason::ALL
+        .map(ConditionReason::as_str)
+        .into_iter())
+    .chain(Phase::ALL.map(Phase::as_str))
+    .chain(BackupReason::ALL.map(BackupReason::as_str))
+    .chain(GroupReason::ALL.map(GroupReason::as_str))
+    .chain(RelayReason::ALL.map(RelayReason::as_str))
+    .chain(SiteReason::ALL.map(SiteReason::as_str))
+    .map(|reason| Item::new(format!("reason condition {reason}")));
     let faults = Fault::ALL.map(|fault| Item::new(format!("reason fault {fault}")));
     let events = EventReason::ALL.iter().map(|reason| {
         let types = reason.types().iter().map(|kind| kind.as_str());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use rustix::process::Signal;
-use standby_api::v1alpha1::{NodeStatus, StandbyClusterStatus};
+use standby_api::{NodeStatus, StandbyClusterStatus};
 use standby_e2e_base::command::poll_until;
 use standby_e2e_base::limits::FAILOVER_TIMEOUT;
 use standby_testkit::{Interface, Relay};

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView};
-use standby_api::view::check_change;
+use standby_api::{StandbyCluster, StandbyClusterStatus, StandbyView, check_change};
 use standby_control::{OPERATOR_IDENTITY, v1};
 use standby_core::Micros;
 use standby_operator_core::model::cluster_facts;

@@ -1,7 +1,7 @@
 //! Waits for the operator's Events and metrics.
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 
 use super::Database;
 use crate::command::poll_until;

@@ -43,7 +43,6 @@ pub const BACKUP_ROWS_MAX: usize = 20;
 /// Continuous backup to object storage or a PVC.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Backup {
     /// Where backups are stored.
     pub store: Store,
@@ -81,7 +80,6 @@ pub struct Backup {
 
 /// What a new cluster does with earlier backups under its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub enum OnCreate {
     /// It ignores them.
     Empty,
@@ -106,7 +104,6 @@ pub enum OnCreate {
         "requireEncryption needs encryptionSecret"
     )
 )]
-#[non_exhaustive]
 pub struct Store {
     /// The bucket and an optional prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
     /// az://CONTAINER/PREFIX. With volume, a directory on it: file:///PREFIX.
@@ -179,7 +176,6 @@ pub struct Store {
 /// A PVC that holds backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StoreVolume {
     /// Name of the PVC, in the cluster's namespace.
     #[schemars(length(min = 1, max = 253))]
@@ -188,7 +184,6 @@ pub struct StoreVolume {
 
 /// Where S3 requests name the bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub enum Addressing {
     /// In the path.
     Path,
@@ -210,7 +205,6 @@ pub enum Checksum {
 /// What a cloud needs to give credentials to a pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct WorkloadIdentity {
     /// An existing ServiceAccount to use. Without it, the operator creates one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -229,7 +223,6 @@ pub struct WorkloadIdentity {
 /// When base backups are taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct BaseSchedule {
     /// A five-field cron expression, or a macro such as @daily.
     #[serde(default = "base_schedule_default")]
@@ -244,7 +237,6 @@ pub struct BaseSchedule {
 /// When backups are verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct VerifySchedule {
     /// Whether to verify on schedule. A requested verification runs either way.
     #[serde(default = "enabled_default")]
@@ -262,66 +254,6 @@ pub struct VerifySchedule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
-}
-
-impl Backup {
-    /// Backups to `store` with the default schedules and retention.
-    #[must_use]
-    pub fn new(store: Store) -> Self {
-        Self {
-            store,
-            on_create: None,
-            base: BaseSchedule::default(),
-            archive_interval: archive_interval_default(),
-            retention: retention_default(),
-            verify: VerifySchedule::default(),
-            resources: Resources::default(),
-        }
-    }
-}
-
-impl Store {
-    /// A store that is accessed with the static credentials in the Secret `secret`.
-    #[must_use]
-    pub fn with_credentials(url: impl Into<String>, secret: impl Into<String>) -> Self {
-        Self {
-            credentials_secret: Some(LocalObjectReference {
-                name: secret.into(),
-            }),
-            ..Self::new(url)
-        }
-    }
-
-    /// A store on the PVC `claim_name`. `url` has the form `file:///PREFIX`.
-    #[must_use]
-    pub fn on_volume(url: impl Into<String>, claim_name: impl Into<String>) -> Self {
-        Self {
-            volume: Some(StoreVolume {
-                claim_name: claim_name.into(),
-            }),
-            ..Self::new(url)
-        }
-    }
-
-    /// A store whose `credentials_secret` or `workload_identity` is still to be set.
-    #[must_use]
-    pub fn new(url: impl Into<String>) -> Self {
-        Self {
-            url: url.into(),
-            volume: None,
-            endpoint: None,
-            region: None,
-            addressing: None,
-            checksum: Checksum::default(),
-            server_side_encryption: None,
-            kms_key_id: None,
-            credentials_secret: None,
-            workload_identity: None,
-            ca_secret: None,
-            encryption_secret: None,
-            require_encryption: None,
-        }
-    }
 }
 
 impl Default for BaseSchedule {

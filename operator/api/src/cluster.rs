@@ -1,4 +1,4 @@
-//! The parts of the spec of a `StandbyCluster`.
+//! The `StandbyCluster` resource, and the parts of its spec.
 
 #![allow(
     clippy::doc_markdown,
@@ -7,9 +7,9 @@
 
 mod etcd;
 mod failover;
-mod frozen;
 mod network;
 mod pods;
+mod spec;
 mod tls;
 
 use schemars::JsonSchema;
@@ -17,15 +17,14 @@ use serde::{Deserialize, Serialize};
 
 pub use self::etcd::{EtcdAuth, EtcdOptions, PasswordSecret};
 pub use self::failover::{
-    Detection, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
+    Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
 };
-#[allow(deprecated, reason = "released paths")]
-pub use self::frozen::{Failover, StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::network::{
     NetworkPolicyOptions, NetworkSource, Relay, RelayFallback, RelayMode, ServiceOptions,
     ServiceTemplate, ServiceType,
 };
 pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources};
+pub use self::spec::{StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
 
 /// The client protocol.

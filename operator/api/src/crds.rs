@@ -8,8 +8,8 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::CustomResourceExt;
 use serde_json::{Map, Value, json};
 
+use crate::cluster::StandbyCluster;
 use crate::reference;
-use crate::v1alpha1::StandbyCluster;
 use crate::view::StandbyView;
 
 /// Properties whose schemas and descriptions come from upstream Kubernetes types.

@@ -19,7 +19,6 @@ use crate::zeo::ZeoRecovery;
 /// Additional nodes with their own placement, usually in another location.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ReplicaGroup {
     /// Name of the group. Its pods are NAME-GROUP-N, and its Service is NAME-GROUP-ro.
     #[schemars(length(min = 1, max = 15))]
@@ -59,24 +58,6 @@ pub struct ReplicaGroup {
     pub recovery: Option<ZeoRecovery>,
 }
 
-impl ReplicaGroup {
-    /// A group of one node that never takes over.
-    #[must_use]
-    pub fn new(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            instances: instances_default(),
-            promotion: Promotion::default(),
-            placement: Placement::default(),
-            storage: GroupStorage::default(),
-            resources: None,
-            pod_template: None,
-            service: None,
-            recovery: None,
-        }
-    }
-}
-
 /// Whether the nodes of a group may take over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Promotion {
@@ -90,7 +71,6 @@ pub enum Promotion {
 /// The persistent volume of each node of a group.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct GroupStorage {
     /// Size of each volume; at least 1Gi. Defaults to spec.storage.size.
     #[serde(default, skip_serializing_if = "Option::is_none")]

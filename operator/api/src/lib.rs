@@ -1,13 +1,8 @@
 //! Standby's custom resources: `StandbyCluster`, written by users, and `StandbyView`, written only
 //! by the operator.
 //!
-//! Import them from [`v1alpha1`]. The other paths keep the types of 0.1.0 as they were released.
-//!
-//! The crate contains the types, their schemas and their CEL validation rules, and no Kubernetes
-//! client. [`crds()`] generates the manifests in `crds/`, which are also the source of the API
-//! reference.
-//!
-//! `examples/create_cluster.rs` creates a cluster with `kube`, and waits until it is Ready.
+//! The crate has the types, their schemas and their CEL validation rules, and no Kubernetes client.
+//! It is internal: the API is the manifests in `crds/`, which [`crds`] generates.
 
 #![forbid(unsafe_code)]
 
@@ -16,41 +11,40 @@ pub mod reasons;
 
 pub mod addresses;
 pub mod backup;
-pub mod cluster;
+mod cluster;
 pub mod crds;
-pub mod group;
+mod group;
 pub mod migration;
 pub mod names;
 pub mod orders;
-pub mod placement;
+mod placement;
 pub mod profile;
-#[doc(hidden)]
 pub mod quantity;
 mod reference;
 mod schemas;
+mod scrub;
 pub mod site;
-pub mod status;
-pub mod v1alpha1;
-pub mod view;
-pub mod zeo;
+mod status;
+mod view;
+mod zeo;
 
-#[allow(deprecated, reason = "released paths")]
 pub use cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
     FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
     NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay,
-    Resources, ServerSecret, ServiceOptions, ServiceTemplate, ServiceType, StandbyCluster,
-    StandbyClusterSpec, Storage, Tls,
+    RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions, ServiceTemplate,
+    ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
 };
-pub use crds::crds;
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use placement::{Placement, Spread, SpreadPolicy};
-#[allow(deprecated, reason = "released paths")]
+pub use scrub::{Scrub, ScrubStatus};
 pub use status::{
-    DataLoss, FailoverStatus, FailoverSteps, NextStep, NodeRole, NodeStatus, OptionStatus,
-    OrderOutcome, OrderStatus, StandbyClusterStatus,
+    CommittedStatus, DataLoss, FailoverStatus, FailoverSteps, HealthyPodSpec, NextStep, NodeRole,
+    NodeStatus, OptionStatus, OrderOutcome, OrderStatus, RolloutStatus, StandbyClusterStatus,
+    UpgradeState, UpgradeStatus,
 };
 pub use view::{
-    ChangeError, Consent, ConsentKind, SpecError, StandbyView, StandbyViewSpec, check_change,
+    ChangeError, Closed, Consent, ConsentKind, SpecError, StandbyView, StandbyViewSpec,
+    check_change,
 };
 pub use zeo::{ZeoEncoding, ZeoOptions, ZeoPack, ZeoRecovery};

@@ -24,7 +24,6 @@ pub const ANNOTATION_CUTOVER: &str = "standby.dev/cutover";
         "follow needs revisions: Keep"
     )
 )]
-#[non_exhaustive]
 pub struct EtcdSource {
     /// Client URLs of its members, such as `https://etcd-0.etcd:2379`.
     #[schemars(length(min = 1, max = 32), inner(length(max = 300)))]
@@ -65,7 +64,6 @@ impl EtcdSource {
 /// The state of the copy, as the mirror last reported it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct MirrorStatus {
     /// How far the move has come. Starting: the mirror has not reached the primary yet. Following:
     /// it copies the source's writes. Freezing: the source is being made to refuse writes. Frozen:
@@ -106,7 +104,6 @@ impl MirrorStatus {
 
 /// How far the move has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub enum MirrorPhase {
     /// The mirror has not reached the primary yet.
     #[default]
@@ -133,7 +130,7 @@ impl MirrorPhase {
 
 string_enum! {
     /// What a [`CutoverRequest`] asks for.
-    extensible CutoverStep {
+    CutoverStep {
         /// Run the checks, and leave the source unchanged.
         Check = "check",
         /// Run the checks, make the source refuse writes, and copy the rest.
@@ -161,7 +158,6 @@ impl CutoverStep {
 
 /// The value of [`ANNOTATION_CUTOVER`]: `<step>:<token>@<uid>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CutoverRequest {
     /// The step.
     pub step: CutoverStep,

@@ -3,38 +3,25 @@
 
 use crate::{backup, migration, names, site};
 
-/// The requests that act within one site. [`all`] adds those for a site as a whole, for backups,
-/// for certificates, for scrubs and for a cutover.
-pub const ALL: [&str; 7] = [
+/// Every request annotation, in alphabetical order.
+pub const ALL: [&str; 16] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
-    names::ANNOTATION_FENCE,
-    names::ANNOTATION_PAUSED,
-    names::ANNOTATION_PROMOTE,
-    names::ANNOTATION_RESTART,
-    names::ANNOTATION_SWITCHOVER,
-];
-
-const SITE: [&str; 4] = [
+    backup::ANNOTATION_BACKUP,
+    migration::ANNOTATION_CUTOVER,
     site::ANNOTATION_DEMOTE,
     site::ANNOTATION_DISCARD_VOLUMES,
+    names::ANNOTATION_FENCE,
     site::ANNOTATION_FORCE_PROMOTE_SITE,
+    names::ANNOTATION_PAUSED,
+    names::ANNOTATION_PROMOTE,
     site::ANNOTATION_PROMOTE_SITE,
+    names::ANNOTATION_RESTART,
+    names::ANNOTATION_REVOKE_CERTIFICATES,
+    names::ANNOTATION_SCRUB,
+    names::ANNOTATION_SWITCHOVER,
+    backup::ANNOTATION_VERIFY_BACKUP,
 ];
-
-const BACKUP: [&str; 2] = [backup::ANNOTATION_BACKUP, backup::ANNOTATION_VERIFY_BACKUP];
-
-/// Every request annotation, in alphabetical order.
-pub fn all() -> impl Iterator<Item = &'static str> {
-    let others = [
-        names::ANNOTATION_REVOKE_CERTIFICATES,
-        names::ANNOTATION_SCRUB,
-        migration::ANNOTATION_CUTOVER,
-    ];
-    let mut all = [&ALL[..], &SITE, &BACKUP, &others].concat();
-    all.sort_unstable();
-    all.into_iter()
-}
 
 /// The prefix of every request annotation.
 pub const PREFIX: &str = "standby.dev/";

@@ -5,13 +5,10 @@ mod zeo;
 
 use serde::Serialize;
 
-#[allow(deprecated, reason = "a released signature")]
-use crate::cluster::StandbyCluster;
-use crate::v1alpha1::{self, Client, Interface};
+use crate::cluster::{Client, Interface, StandbyCluster};
 
 /// The properties of one interface.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Profile {
     /// The value of the node's `--interface` flag.
     pub name: &'static str,
@@ -29,7 +26,7 @@ pub struct Profile {
     pub quota_advice: Option<&'static str>,
     plaintext_scheme: &'static str,
     tls_scheme: &'static str,
-    snippets: fn(&v1alpha1::StandbyCluster) -> Vec<Snippet>,
+    snippets: fn(&StandbyCluster) -> Vec<Snippet>,
 }
 
 const ETCD: Profile = Profile {
@@ -65,7 +62,6 @@ const ZEO: Profile = Profile {
 /// Client configuration for one cluster, ready to paste.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Snippet {
     /// The configuration language, such as `ZConfig`.
     pub format: &'static str,
@@ -105,15 +101,7 @@ impl Profile {
 
     /// Configuration for the clients of `cluster`. Empty if an address is all they need.
     #[must_use]
-    pub fn client_snippets(&self, cluster: &v1alpha1::StandbyCluster) -> Vec<Snippet> {
+    pub fn client_snippets(&self, cluster: &StandbyCluster) -> Vec<Snippet> {
         (self.snippets)(cluster)
-    }
-
-    /// [`Self::client_snippets`] for the frozen type.
-    #[must_use]
-    #[deprecated(since = "0.2.0", note = "use `client_snippets`")]
-    #[allow(deprecated, reason = "a released signature")]
-    pub fn snippets(&self, cluster: &StandbyCluster) -> Vec<Snippet> {
-        self.client_snippets(&cluster.into())
     }
 }

@@ -3,38 +3,27 @@
 //! The strings are released API and never change; the variant names are independent of them. The CRD fields that
 //! carry them are plain strings, so a client can read a status written by a newer operator.
 
-/// Defines a fieldless enum with an explicit string per variant, plus `ALL`, `as_str`, `Display` and `FromStr`.
-/// Only an `extensible` one can gain a variant after its release.
+/// Defines an enum with an explicit string per variant, plus `ALL`, `as_str`, `Display` and `FromStr`.
+/// A final `..Other` adds the variant `Other(Other)`, which has the strings of that enum.
 macro_rules! string_enum {
-    ($(#[$meta:meta])* extensible $name:ident { $($(#[$doc:meta])* $variant:ident = $text:expr,)+ }) => {
-        string_enum! { @define $(#[$meta])* #[non_exhaustive] $name { $($(#[$doc])* $variant = $text,)+ } }
-
-        impl $name {
-            /// Every variant, in declaration order.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-        }
-    };
-    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:expr,)+ }) => {
-        string_enum! { @define $(#[$meta])* $name { $($(#[$doc])* $variant = $text,)+ } }
-
-        impl $name {
-            /// Every variant, in declaration order.
-            pub const ALL: [Self; [$($text),+].len()] = [$(Self::$variant),+];
-        }
-    };
-    (@define $(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:expr,)+ }) => {
+    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ $(..$other:ident)? }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $name {
             $($(#[$doc])* $variant,)+
+            $(#[doc = concat!("Any [`", stringify!($other), "`].")] $other($other),)?
         }
 
         impl $name {
+            /// Every variant without a field, in declaration order.
+            pub const ALL: [Self; [$($text),+].len()] = [$(Self::$variant),+];
+
             /// The released string.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)+
+                    $(Self::$other(other) => other.as_str(),)?
                 }
             }
         }
@@ -49,27 +38,31 @@ macro_rules! string_enum {
             type Err = $crate::reasons::UnknownReason;
 
             fn from_str(text: &str) -> Result<Self, Self::Err> {
-                let found = Self::ALL.iter().copied().find(|variant| variant.as_str() == text);
-                found.ok_or_else(|| $crate::reasons::UnknownReason(text.to_owned()))
+                Self::ALL
+                    .into_iter()
+                    .find(|variant| variant.as_str() == text)
+                    $(.or_else(|| text.parse().ok().map(Self::$other)))?
+                    .ok_or_else(|| $crate::reasons::UnknownReason(text.to_owned()))
             }
         }
     };
 }
 
+mod backup;
 mod condition;
+mod event;
 mod fault;
-mod frozen;
 mod group;
+mod relay;
 mod site;
 
+pub use backup::BackupReason;
 pub use condition::{ConditionReason, Phase};
+pub use event::{EventReason, EventType};
 pub use fault::Fault;
-#[allow(deprecated, reason = "released paths")]
-pub use frozen::{BackupReason, EventReason, RelayReason};
 pub use group::GroupReason;
+pub use relay::RelayReason;
 pub use site::SiteReason;
-
-pub use crate::v1alpha1::reasons::EventType;
 
 /// A string that matches no variant of the enum it was parsed as.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -93,7 +93,6 @@ pub fn is_endpoint(text: &str) -> bool {
         .field_path(".nodePort")
         .message("nodePort needs serviceType NodePort or LoadBalancer")
 )]
-#[non_exhaustive]
 pub struct Feed {
     /// Type of the Service NAME-feed, whose port is 2383. ClusterIP: reachable only inside
     /// Kubernetes. NodePort: also on a port of every host. LoadBalancer: also through a load
@@ -146,7 +145,6 @@ fn may_take_over_default() -> bool {
 /// The site that a replica cluster copies.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ReplicaOf {
     /// The name under which the other site lists this one in feed.sites.
     #[schemars(
@@ -174,7 +172,6 @@ pub struct ReplicaOf {
 /// A cluster's part in replication between sites.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct SiteStatus {
     /// Home: accepts writes. Replica: a read-only copy of another site. Superseded: was the home
     /// until another site was promoted by force, and does not follow that site yet.
@@ -228,7 +225,6 @@ pub enum SiteRole {
 /// A listed site, as this cluster's feed sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct FeedSiteStatus {
     /// Name of the site.
     #[schemars(length(max = 15))]

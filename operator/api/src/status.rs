@@ -6,15 +6,16 @@
 )]
 #![allow(clippy::struct_field_names, reason = "field names include their unit")]
 
-mod frozen;
+mod cluster;
+mod rollout;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-#[allow(deprecated, reason = "released paths")]
-pub use self::frozen::{NodeStatus, StandbyClusterStatus};
+pub use self::cluster::{CommittedStatus, NodeStatus, StandbyClusterStatus};
+pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 
 /// A node's role in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 /// Settings of the ZEO interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ZeoOptions {
     /// Wire encoding. Pickle: every ZEO 5 and 6 client supports it. Msgpack: every client needs the
     /// msgpack package, and hangs without it.
@@ -73,7 +72,6 @@ pub enum ZeoRecovery {
 /// Packing, which removes old revisions and unreachable objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ZeoPack {
     /// When the primary packs, as a five-field cron expression in UTC or a macro such as @weekly.
     /// If unset, only clients start a pack.

@@ -7,9 +7,8 @@ mod salvage;
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use standby_api::v1alpha1::reasons::{
-    BackupReason, ConditionReason, EventReason, Fault, GroupReason, HealthReason, RelayReason,
-    SiteReason, StorageReason,
+use standby_api::reasons::{
+    BackupReason, ConditionReason, EventReason, Fault, GroupReason, RelayReason, SiteReason,
 };
 use standby_api::{backup, crds, names, site};
 
@@ -61,11 +60,9 @@ fn is_reason(word: &str) -> bool {
         || word.parse::<EventReason>().is_ok()
         || word.parse::<Fault>().is_ok()
         || word.parse::<GroupReason>().is_ok()
-        || word.parse::<HealthReason>().is_ok()
         || word.parse::<SiteReason>().is_ok()
         || word.parse::<BackupReason>().is_ok()
         || word.parse::<RelayReason>().is_ok()
-        || word.parse::<StorageReason>().is_ok()
 }
 
 /// Whether `word` is a kind, or a value of an enum field, in this part of a CRD.
@@ -104,8 +101,8 @@ fn every_event_reason_is_documented() {
     let text = manual_sections(&["Events"]);
     let documented = reasons(&text);
     let missing: Vec<_> = EventReason::ALL
-        .iter()
-        .map(|reason| reason.as_str())
+        .into_iter()
+        .map(EventReason::as_str)
         .filter(|reason| !documented.contains(reason))
         .collect();
     assert!(

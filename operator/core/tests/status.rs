@@ -12,8 +12,7 @@ mod scrubs;
 mod storage;
 
 use jiff::Timestamp;
-use standby_api::names;
-use standby_api::v1alpha1::{DataLoss, OrderOutcome, StandbyClusterStatus};
+use standby_api::{DataLoss, OrderOutcome, StandbyClusterStatus, names};
 use standby_core::Micros;
 use standby_core::detect::Loss;
 use standby_operator_core::model::{Moment, Observation, Recorded, Stream};

@@ -96,8 +96,10 @@ fn failovers_on_suspicion_are_restored_from_the_status() {
         row(Fault::PodGone, "2026-03-01T11:59:30Z"),
         row(Fault::Unreachable, "2026-03-01T11:00:00Z"),
     ];
-    let mut status = standby_api::v1alpha1::StandbyClusterStatus::default();
-    status.failovers = rows.into();
+    let status = standby_api::StandbyClusterStatus {
+        failovers: rows.into(),
+        ..Default::default()
+    };
     tracker.restore_from_status(&status, moment);
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.policy.limit.within = Micros::from_millis(61_000);

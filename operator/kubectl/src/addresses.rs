@@ -2,8 +2,7 @@
 
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::addresses;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::{StandbyCluster, addresses};
 
 /// What `status` shows of a cluster's addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -3,10 +3,9 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::ResourceExt;
 use standby_api::backup::Backup;
-use standby_api::names;
 use standby_api::reasons::ConditionReason;
 use standby_api::site::{SiteRole, SiteStatus};
-use standby_api::v1alpha1::{GroupNodeStatus, Promotion, StandbyCluster, StandbyClusterStatus};
+use standby_api::{GroupNodeStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::error::{Error, Result};
 

@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde::Serialize;
-use standby_api::v1alpha1::{Interface, NodeRole, StandbyCluster};
+use standby_api::{Interface, NodeRole, StandbyCluster};
 use standby_diagnosis::client::Login;
 use standby_diagnosis::endpoint::Query;
 use standby_diagnosis::limits::NAME_BYTES_MAX;

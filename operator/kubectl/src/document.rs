@@ -14,7 +14,7 @@ use serde_json::Value;
 use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP};
 use standby_api::orders::{self, short};
 use standby_api::profile::Snippet;
-use standby_api::v1alpha1::{
+use standby_api::{
     Durability, FailoverMode, Interface, NextStep, NodeRole, OptionStatus, OrderOutcome,
     StandbyCluster, StandbyClusterStatus, UpgradeStatus,
 };
@@ -219,7 +219,7 @@ impl PlanDocument {
             paused: is_paused(cluster),
             current: status.observed_generation == cluster.metadata.generation,
             next: status.next,
-            wave: cluster.spec.maintenance_wave.unwrap_or_default(),
+            wave: cluster.spec.maintenance.wave.unwrap_or_default(),
             upgrade: status.rollout.and_then(|rollout| rollout.upgrade),
             options: status.options,
             requests: pending_requests(cluster),
@@ -414,7 +414,8 @@ fn is_finished(cluster: &StandbyCluster, request: &str, value: &str) -> bool {
 
 /// The request annotations that have not finished, by short name.
 fn pending_requests(cluster: &StandbyCluster) -> BTreeMap<String, String> {
-    orders::all()
+    orders::ALL
+        .into_iter()
         .filter_map(|name| {
             let value = cluster.annotations().get(name)?;
             let request = short(name);

@@ -1,6 +1,7 @@
 //! `restore`: the manifest of a new cluster that starts from another's backups.
 
 mod copy;
+mod file;
 
 use std::io::Write;
 use std::path::Path;
@@ -9,14 +10,13 @@ use std::time::Duration;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
-use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
-use standby_api::v1alpha1::{
+use standby_api::reasons::{BackupReason, ConditionReason};
+use standby_api::{
     Deletion, Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
+    names, quantity,
 };
-use standby_api::{names, quantity};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::{Format, Restore};
@@ -25,7 +25,7 @@ use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
-use crate::output::{Output, ProgressLine};
+use crate::output::{Output, ProgressLine, yaml};
 
 /// The fields of the source's spec that would not suit a new, independent cluster.
 const OMITTED_FIELDS: [&str; 4] = ["bootstrap", "feed", "hibernated", "replicaOf"];
@@ -46,7 +46,9 @@ pub(crate) async fn restore<W: Write>(
             "storage.size is too small if the source's volumes have grown: {error}"
         ));
     }
-    let manifest = manifest(&source, args, &client.namespace, &mut notes)?;
+    let replaces_source =
+        args.replaces_source || (args.from_file.is_some() && !exists(client, &source).await);
+    let manifest = manifest(&source, args, &client.namespace, replaces_source, &mut notes)?;
     if !args.apply {
         for note in notes {
             // A closed standard error is ignored.
@@ -54,7 +56,7 @@ pub(crate) async fn restore<W: Write>(
         }
         let text = match output.format() {
             Format::Json => format!("{manifest:#}\n"),
-            Format::Text | Format::Yaml => serde_yaml::to_string(&manifest)?,
+            Format::Text | Format::Yaml => yaml(&manifest)?,
         };
         return output.write(&text).map(|()| None);
     }
@@ -97,18 +99,7 @@ pub(crate) async fn restore<W: Write>(
 /// it has the form `NAMESPACE/NAME`.
 fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<StandbyCluster> {
     let unusable = |why: String| Error::Usage(format!("--from-file {}: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
-    let mut found = Vec::new();
-    for document in serde_yaml::Deserializer::from_str(&text) {
-        let object = Value::deserialize(document).map_err(|error| unusable(error.to_string()))?;
-        if object["kind"] == "StandbyCluster" {
-            found.push(object);
-        }
-    }
-    let [object] = <[Value; 1]>::try_from(found)
-        .map_err(|all| unusable(format!("must hold one StandbyCluster, has {}", all.len())))?;
-    let mut source: StandbyCluster =
-        serde_json::from_value(object).map_err(|error| unusable(error.to_string()))?;
+    let mut source: StandbyCluster = file::read(path).map_err(unusable)?;
     // A saved status may describe an earlier cluster of this name.
     source.status = None;
     let metadata = &mut source.metadata;
@@ -119,6 +110,12 @@ fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<Stand
     }
     metadata.namespace.get_or_insert_with(|| namespace.into());
     Ok(source)
+}
+
+/// In doubt the source counts as gone, so that the new cluster keeps its volumes.
+async fn exists(client: &ApiClient, source: &StandbyCluster) -> bool {
+    let (namespace, name) = (source.namespace().unwrap_or_default(), source.name_any());
+    matches!(client.get(&namespace, &name).await, Ok(Some(_)))
 }
 
 async fn list_pvcs(
@@ -189,6 +186,7 @@ fn manifest(
     source: &StandbyCluster,
     args: &Restore,
     namespace: &str,
+    replaces_source: bool,
     notes: &mut Vec<String>,
 ) -> Result<Value> {
     let mut spec = source.spec.clone();
@@ -205,14 +203,15 @@ fn manifest(
             ));
         }
         // Retained volumes would be in the way of the next copy with this name.
-        if spec.storage.deletion_policy == Deletion::Retain || spec.deletion_protection {
+        let is_kept = spec.storage.deletion_policy == Deletion::Retain || spec.deletion_protection;
+        if is_kept && !replaces_source {
+            (spec.storage.deletion_policy, spec.deletion_protection) = (Deletion::Delete, false);
             notes.push(
-                "deleting the copy deletes its volumes; if it replaces its source, set \
-                 storage.deletionPolicy: Retain, and deletionProtection if you need it"
+                "deleting the copy deletes its volumes; if it replaces its source, use \
+                 --replaces-source"
                     .into(),
             );
         }
-        (spec.storage.deletion_policy, spec.deletion_protection) = (Deletion::Delete, false);
         // A cloud trusts a ServiceAccount by its name, and the operator names it after the cluster.
         let identity = backup_spec(source)?.store.workload_identity.as_ref();
         if let Some(identity) = identity.filter(|identity| identity.service_account_name.is_none())

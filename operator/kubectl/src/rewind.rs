@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_api::{Interface, StandbyCluster};
 use standby_diagnosis::client::Login;
 use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};

@@ -17,7 +17,7 @@ mod webhooks;
 use std::io::{IsTerminal as _, Write};
 
 use kube::ResourceExt as _;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 
 use self::report::{Check, Finding, Report};
 use self::scratch::Scratch;

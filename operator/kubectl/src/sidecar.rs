@@ -7,8 +7,7 @@ use k8s_openapi::api::core::v1::{Container, LocalObjectReference, Pod, ServiceAc
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Client, StandbyCluster, StandbyView};
-use standby_api::{addresses, names};
+use standby_api::{Client, StandbyCluster, StandbyView, addresses, names};
 
 use crate::cli::{Format, Sidecar};
 use crate::client::{ApiCall, ApiClient, with_timeout};
@@ -18,7 +17,7 @@ use crate::limits::{
     API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS,
     SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS, SIDECAR_PROBE_PORT,
 };
-use crate::output::{Output, ProgressLine};
+use crate::output::{Output, ProgressLine, yaml};
 use crate::resources::{Constraints, SMALL};
 
 /// The user of the node image.
@@ -115,7 +114,7 @@ pub(crate) async fn print<W: Write>(
     let patch = json!({"spec": {"template": {"spec": pod}}});
     match output.format() {
         Format::Json => output.write(&format!("{patch:#}\n")),
-        Format::Text | Format::Yaml => output.write(&serde_yaml::to_string(&patch)?),
+        Format::Text | Format::Yaml => output.write(&yaml(&patch)?),
     }
 }
 

@@ -5,16 +5,15 @@ use std::io::Write;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, ResourceExt};
 use serde_json::{Map, Value, json};
-use standby_api::names;
 use standby_api::site::{self, ENDPOINTS_MAX};
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::{StandbyCluster, names};
 
 use crate::cli::{Format, SiteManifest};
 use crate::client::{ApiCall, ApiClient, with_timeout};
 use crate::cluster::{full_name, listed_site};
 use crate::error::{Error, Result};
 use crate::limits;
-use crate::output::Output;
+use crate::output::{Output, yaml};
 
 /// The fields of the spec that do not depend on the Kubernetes cluster.
 const PORTABLE_FIELDS: [&str; 10] = [
@@ -60,7 +59,7 @@ pub(crate) async fn print<W: Write>(
         return output.write(&format!("{list:#}\n"));
     }
     for object in &objects {
-        output.write(&format!("---\n{}", serde_yaml::to_string(object)?))?;
+        output.write(&format!("---\n{}", yaml(object)?))?;
     }
     Ok(())
 }

@@ -7,8 +7,7 @@ use std::path::Path;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::cluster::Client as ClientTls;
-use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_api::{Client as ClientTls, Interface, StandbyCluster};
 use standby_rewind::Socket;
 use standby_zeo_transfer::client::Tls;
 use standby_zeo_transfer::{

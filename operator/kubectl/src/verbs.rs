@@ -5,7 +5,7 @@ use std::io::Write;
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::v1alpha1::{OrderOutcome, StandbyCluster};
+use standby_api::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
     ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Report, Selection, Status,

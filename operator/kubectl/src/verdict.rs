@@ -2,9 +2,8 @@
 //! plugin cannot disagree with the operator.
 
 use serde::Serialize;
-use standby_api::names;
-use standby_api::v1alpha1::reasons::{ConditionReason, HealthReason, Phase};
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::reasons::{ConditionReason, Phase};
+use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::{condition, is_paused, reason, replica_status, true_condition};
 
@@ -106,8 +105,8 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     // With these reasons a failover is possible, but not safe.
     let risks = [
         ConditionReason::SingleHost.as_str(),
-        HealthReason::SingleZone.as_str(),
-        HealthReason::DataDamaged.as_str(),
+        ConditionReason::SingleZone.as_str(),
+        ConditionReason::DataDamaged.as_str(),
     ];
     match condition(status, names::CONDITION_SAFE) {
         Some(safe) if risks.contains(&safe.reason.as_str()) => Verdict::new(
@@ -130,17 +129,15 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
 
 /// What this reason of `Stalled` says about failover, if anything.
 fn stalled_failover(reason: &str) -> Option<Failover> {
-    if reason == HealthReason::InternalError.as_str() {
-        return Some(Failover::Blocked);
-    }
     match reason.parse().ok()? {
         ConditionReason::Phase(Phase::AwaitingManualFailover) => {
             Some(Failover::AwaitingManualPromotion)
         }
         ConditionReason::PrimaryStateUnknown => Some(Failover::Suspected),
-        ConditionReason::Phase(_) | ConditionReason::NotAdopted | ConditionReason::DiskHung => {
-            Some(Failover::Blocked)
-        }
+        ConditionReason::Phase(_)
+        | ConditionReason::NotAdopted
+        | ConditionReason::DiskHung
+        | ConditionReason::InternalError => Some(Failover::Blocked),
         _ => None,
     }
 }

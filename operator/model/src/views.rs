@@ -5,8 +5,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use standby_api::view::check_change;
-use standby_api::{Consent, ConsentKind, StandbyViewSpec};
+use standby_api::{Consent, ConsentKind, StandbyViewSpec, check_change};
 use standby_core::{ClusterId, Epoch, NodeId, View};
 
 use crate::state::{Id, NODES, NodeSet};

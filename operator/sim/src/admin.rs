@@ -4,9 +4,8 @@
 use std::rc::Rc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::names;
 use standby_api::reasons::{GroupReason, Phase};
-use standby_api::v1alpha1::StandbyClusterSpec;
+use standby_api::{StandbyClusterSpec, names};
 
 use crate::api::{ApiRequest, group_spec};
 use crate::report::FaultKind;

@@ -8,9 +8,9 @@
 
 use std::rc::Rc;
 
+use standby_api::StandbyClusterSpec;
 use standby_api::names::{ANNOTATION_RESTART, ANNOTATION_SWITCHOVER};
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::StandbyClusterSpec;
 use standby_core::View;
 
 use crate::disk::Health;

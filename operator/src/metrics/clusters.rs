@@ -12,7 +12,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Result};
 use standby_api::names::LABEL_CLUSTER;
 use standby_api::reasons::Fault;
-use standby_api::v1alpha1::{FailoverStatus, NodeRole, StandbyClusterStatus};
+use standby_api::{FailoverStatus, NodeRole, StandbyClusterStatus};
 use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::resources::secret::KEY_CERTIFICATE;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use kube::api::{Api, ListParams, PostParams};
 use kube::{Client, ResourceExt};
-use standby_api::v1alpha1::{StandbyCluster, StandbyView};
+use standby_api::{StandbyCluster, StandbyView};
 
 use self::fleet::Fleet;
 use self::kubelet::Kubelet;

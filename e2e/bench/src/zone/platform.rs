@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::ResourceExt;
 use kube::api::{Api, ListParams, PostParams};
 use serde_json::json;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use tokio::time::{interval, sleep, timeout};
 
 use super::results::{Client, Platform, Results, Run, millis_between};

@@ -4,7 +4,7 @@
 use kube::ResourceExt;
 use serde_json::{Value, json};
 use standby_api::backup::{CONDITION_BACKED_UP, CONDITION_RESTORED};
-use standby_api::v1alpha1::reasons::BackupReason as Reason;
+use standby_api::reasons::BackupReason as Reason;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};

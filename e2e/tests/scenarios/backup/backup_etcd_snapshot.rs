@@ -4,7 +4,7 @@
 use etcd_client::{Client, GetOptions, KeyValue, PutOptions};
 use serde_json::{Value, json};
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 use standby_e2e::command::run as run_program;
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result, ensure};

@@ -2,7 +2,7 @@
 //! the cluster starts empty and warns of the earlier archive.
 
 use standby_api::backup::{CONDITION_EARLIER_ARCHIVE, CONDITION_RESTORED};
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::load::records::Records;
 

@@ -7,7 +7,7 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::ListParams;
 use serde_json::json;
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 use serde_json::json;
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_e2e::error::{Result, ensure};
 
 use crate::runner::TestEnv;

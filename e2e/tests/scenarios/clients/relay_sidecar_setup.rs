@@ -5,7 +5,7 @@
 use kube::api::ListParams;
 use serde_json::{Value, json};
 use standby_api::names::LABEL_RELAY_FOR;
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults;
 use standby_e2e::interface::Interface;

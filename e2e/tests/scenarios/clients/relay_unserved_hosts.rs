@@ -4,7 +4,7 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use serde_json::json;
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};

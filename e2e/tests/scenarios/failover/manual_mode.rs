@@ -2,7 +2,7 @@
 //! alarm, the status lists the recovery options, and the chosen option works.
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_e2e::database::manifest;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{self, host_of};

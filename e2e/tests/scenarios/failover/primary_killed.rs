@@ -2,7 +2,7 @@
 //! lost, and the old primary rejoins as a follower.
 
 use standby_api::NodeRole;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::failover::{self, Fault};
 use standby_e2e::fixture::start_workload;

@@ -5,7 +5,7 @@
 use etcd_client::{ResponseHeader, WatchOptions};
 use kube::ResourceExt;
 use standby_api::DataLoss;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result, ensure};
 use standby_e2e::faults::{self, host_of};

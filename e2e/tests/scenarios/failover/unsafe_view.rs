@@ -3,7 +3,7 @@
 
 use kube::api::Api;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{NodeStatus, StandbyView};
+use standby_api::{NodeStatus, StandbyView};
 use standby_e2e::error::{Error, Result, ensure};
 
 use crate::runner::TestEnv;

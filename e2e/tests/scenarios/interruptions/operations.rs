@@ -5,7 +5,7 @@ use kube::Client;
 use kube::api::{Api, DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use standby_api::names::{ANNOTATION_REVOKE_CERTIFICATES, CONDITION_READY};
-use standby_api::v1alpha1::{NodeRole, OrderOutcome, StandbyCluster};
+use standby_api::{NodeRole, OrderOutcome, StandbyCluster};
 use standby_e2e::error::{Error, Result};
 
 /// The storage classes. New clusters have the first.

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_e2e::cluster::simulated;
 use standby_e2e::error::{Error, Result};
 use tokio::time::{Instant, sleep};

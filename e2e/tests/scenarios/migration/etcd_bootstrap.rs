@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::names::{CONDITION_READY, CONDITION_STALLED};
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;

@@ -3,7 +3,7 @@
 
 use serde_json::json;
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::command::output;
 use standby_e2e::database::{Database, RELAY, manifest};

@@ -3,7 +3,7 @@
 use serde_json::json;
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::names::{CONDITION_READY, CONDITION_SAFE};
-use standby_api::v1alpha1::reasons::{BackupReason, ConditionReason};
+use standby_api::reasons::{BackupReason, ConditionReason};
 use standby_e2e::database::{Database, manifest};
 use standby_e2e::error::{Error, Result};
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;

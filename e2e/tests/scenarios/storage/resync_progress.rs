@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 use serde_json::json;
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_e2e::cluster::layout::HOSTS;
 use standby_e2e::command::poll_until;
 use standby_e2e::database::manifest;

@@ -15,7 +15,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.wait_for_writes("standby's volume wiped").await?;
     fixture.db.wait_until_healthy(&name).await?;
     let now = fixture.db.status().await?;
-    let volume = |status: &standby_api::v1alpha1::StandbyClusterStatus| {
+    let volume = |status: &standby_api::StandbyClusterStatus| {
         let row = status.nodes.iter().find(|node| node.name == name);
         row.and_then(|node| node.volume.clone())
     };

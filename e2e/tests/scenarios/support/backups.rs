@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use standby_api::backup::CONDITION_BACKED_UP;
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 use standby_e2e::backups::{self, CONDITION_TIMEOUT};
 pub use standby_e2e::backups::{KEY, wait_until_restorable};
 use standby_e2e::database::Database;

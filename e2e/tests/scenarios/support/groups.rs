@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::ListParams;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{GroupStatus, StandbyClusterStatus};
+use standby_api::{GroupStatus, StandbyClusterStatus};
 use standby_e2e::cluster::layout::{HOSTS, HostName};
 use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, manifest};

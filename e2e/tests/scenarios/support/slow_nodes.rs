@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::StandbyClusterStatus;
+use standby_api::reasons::EventReason;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::faults::{Degradation, FaultGuard};

@@ -15,7 +15,6 @@ use crate::migration::EtcdSource;
         "exactly one of restore, etcdSnapshot and etcd must be set"
     )
 )]
-#[non_exhaustive]
 pub struct Bootstrap {
     /// Restores a backup of a StandbyCluster with the same interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -31,7 +30,6 @@ pub struct Bootstrap {
 /// A backup to restore.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Restore {
     /// The source cluster's spec.backup.store.
     pub store: Store,
@@ -70,7 +68,6 @@ pub struct Restore {
         "exactly one of time, revision and tid must be set"
     )
 )]
-#[non_exhaustive]
 pub struct RestoreTarget {
     /// No write after this time is restored. RFC 3339, such as 2026-12-01T09:30:00Z.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -95,7 +92,6 @@ pub struct RestoreTarget {
 /// A snapshot of etcd to import.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct EtcdSnapshot {
     /// Where the file is stored.
     pub store: Store,
@@ -122,36 +118,6 @@ pub enum Revisions {
 }
 
 impl Bootstrap {
-    /// Starts from a backup.
-    #[must_use]
-    pub fn from_restore(restore: Restore) -> Self {
-        Self {
-            restore: Some(restore),
-            etcd_snapshot: None,
-            etcd: None,
-        }
-    }
-
-    /// Starts from a snapshot of etcd.
-    #[must_use]
-    pub fn from_etcd_snapshot(snapshot: EtcdSnapshot) -> Self {
-        Self {
-            restore: None,
-            etcd_snapshot: Some(snapshot),
-            etcd: None,
-        }
-    }
-
-    /// Starts from a running etcd.
-    #[must_use]
-    pub fn from_etcd(source: EtcdSource) -> Self {
-        Self {
-            restore: None,
-            etcd_snapshot: None,
-            etcd: Some(source),
-        }
-    }
-
     /// The etcd that the cluster follows until its cutover.
     #[must_use]
     pub fn followed(&self) -> Option<&EtcdSource> {
@@ -170,19 +136,6 @@ impl Restore {
             cluster_id: None,
             history: None,
             target: None,
-            revisions: Revisions::default(),
-        }
-    }
-}
-
-impl EtcdSnapshot {
-    /// The file at `path` below the URL of `store`.
-    #[must_use]
-    pub fn new(store: Store, path: impl Into<String>) -> Self {
-        Self {
-            store,
-            path: path.into(),
-            skip_hash_check: false,
             revisions: Revisions::default(),
         }
     }

@@ -112,7 +112,6 @@ pub struct Verification {
 /// The record that backup.onCreate found no archive. It holds for one PVC and one location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RestoreFallback {
     /// UID of the first node's PVC.
     #[schemars(length(max = 64))]

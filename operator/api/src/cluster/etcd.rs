@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
     ),
     validation = Rule::new("(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1").message(
         "set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions"
+    ),
+    validation = Rule::new("!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))").field_path(".tenantQuota").message(
+        "tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete"
     )
 )]
 pub struct EtcdOptions {
@@ -60,12 +63,19 @@ pub struct EtcdOptions {
     /// leaves it enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<EtcdAuth>,
+    /// What each user without the root role may store, with its history, such as 400Mi. From 1Mi
+    /// to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0").message(Message::Expression(
+        "'tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was \"' + self + '\"'".into()
+    )))]
+    pub tenant_quota: Option<String>,
 }
 
 /// Settings of etcd's authentication.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct EtcdAuth {
     /// The Secret with the password of the user root. Changing the password needs no restart.
     pub root_password_secret: PasswordSecret,
@@ -73,7 +83,6 @@ pub struct EtcdAuth {
 
 /// A Secret with a password.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[non_exhaustive]
 pub struct PasswordSecret {
     /// Name of the Secret, in the cluster's namespace.
     #[schemars(
@@ -85,27 +94,6 @@ pub struct PasswordSecret {
     #[serde(default = "password_key_default")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
-}
-
-impl EtcdAuth {
-    /// Authentication with the root password in this Secret.
-    #[must_use]
-    pub fn new(root_password_secret: PasswordSecret) -> Self {
-        Self {
-            root_password_secret,
-        }
-    }
-}
-
-impl PasswordSecret {
-    /// The key `password` of the Secret `name`.
-    #[must_use]
-    pub fn new(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            key: password_key_default(),
-        }
-    }
 }
 
 fn password_key_default() -> String {

@@ -4,6 +4,50 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// Failover policy and failure detection.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Failover {
+    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
+    /// failure and waits for the standby.dev/promote annotation.
+    #[serde(default)]
+    pub mode: FailoverMode,
+    /// Failure detection thresholds.
+    #[serde(default)]
+    pub detection: Detection,
+    /// How long a host may be unreachable before its pod is recreated on another host, in
+    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
+    /// if the host's Node object is gone and other nodes are in sync.
+    #[serde(default = "replace_after_ms_default")]
+    #[schemars(range(min = 1_000, max = 86_400_000))]
+    pub replace_after_ms: i64,
+    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
+    /// is switched back during a maintenance window.
+    #[serde(default)]
+    pub preference: Preference,
+    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
+    /// gone is always failed over.
+    #[serde(default)]
+    pub limit: FailoverLimit,
+    /// Moves the role of a standby or primary that is much slower than another node. In Manual mode
+    /// the primary is never moved. Slow nodes are reported either way.
+    #[serde(default = "replace_slow_nodes_default")]
+    pub replace_slow_nodes: bool,
+}
+
+impl Default for Failover {
+    fn default() -> Self {
+        Self {
+            mode: FailoverMode::default(),
+            detection: Detection::default(),
+            replace_after_ms: replace_after_ms_default(),
+            preference: Preference::default(),
+            limit: FailoverLimit::default(),
+            replace_slow_nodes: replace_slow_nodes_default(),
+        }
+    }
+}
+
 /// Who decides to fail over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum FailoverMode {
@@ -91,6 +135,11 @@ pub struct Maintenance {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub windows: Vec<MaintenanceWindow>,
+    /// The order in which clusters take a new node image from the operator, lowest first. Defaults
+    /// to 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_000))]
+    pub wave: Option<i32>,
 }
 
 /// A recurring maintenance window.
@@ -167,4 +216,12 @@ fn silence_max_ms_default() -> i64 {
 
 fn stuck_writes_ms_default() -> i64 {
     3_000
+}
+
+fn replace_slow_nodes_default() -> bool {
+    true
+}
+
+fn replace_after_ms_default() -> i64 {
+    60_000
 }

@@ -35,7 +35,6 @@ pub struct ServiceOptions {
 /// The relays behind the Service NAME-relay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Relay {
     /// Where relays run. Host: one on every host. Sidecar: only in pods with the label
     /// standby.dev/relay-for, and NAME-relay leads other pods to the primary. Defaults to Host.
@@ -70,7 +69,6 @@ pub struct Relay {
 
 /// Where relays run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub enum RelayMode {
     /// On every host, in a DaemonSet.
     #[default]
@@ -81,7 +79,6 @@ pub enum RelayMode {
 
 /// How the clients of a host without a ready relay are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub enum RelayFallback {
     /// Not at all.
     Disabled,
@@ -103,7 +100,6 @@ pub enum RelayFallback {
         "loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer"
     )
 )]
-#[non_exhaustive]
 pub struct ServiceTemplate {
     /// Type of the Service. ClusterIP: reachable only inside Kubernetes. NodePort: also on a port
     /// of every host. LoadBalancer: also through a load balancer, which must pass TLS through.
@@ -165,8 +161,7 @@ pub struct NetworkPolicyOptions {
     #[serde(default = "network_policy_enabled_default")]
     pub enabled: bool,
     /// Sources allowed to connect as clients. If empty, all are allowed where clients need a
-    /// certificate or a password. Otherwise only the cluster's own namespace and the Services'
-    /// loadBalancerSourceRanges are.
+    /// certificate or a password. Otherwise only the cluster's own namespace is.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub clients_from: Vec<NetworkSource>,

@@ -41,7 +41,6 @@ pub struct Tls {
 
 /// A Secret with a server certificate.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[non_exhaustive]
 pub struct ServerSecret {
     /// Name of the Secret, in the cluster's namespace.
     #[schemars(
@@ -53,7 +52,6 @@ pub struct ServerSecret {
 
 /// A Secret with CA certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[non_exhaustive]
 pub struct ClientCaSecret {
     /// Name of the Secret, in the cluster's namespace.
     #[schemars(
@@ -65,25 +63,6 @@ pub struct ClientCaSecret {
     #[serde(default = "ca_key_default")]
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
-}
-
-impl ServerSecret {
-    /// The Secret `name`.
-    #[must_use]
-    pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into() }
-    }
-}
-
-impl ClientCaSecret {
-    /// The key `ca.crt` of the Secret `name`.
-    #[must_use]
-    pub fn new(name: impl Into<String>) -> Self {
-        Self {
-            name: name.into(),
-            key: ca_key_default(),
-        }
-    }
 }
 
 /// TLS mode for clients.

@@ -3,7 +3,7 @@
 use kube::ResourceExt;
 
 use super::Snippet;
-use crate::v1alpha1::{Client, StandbyCluster};
+use crate::cluster::{Client, StandbyCluster};
 
 pub(super) const READ_WRITE_PORT: u16 = 8100;
 pub(super) const READ_ONLY_PORT: u16 = 8101;

@@ -1,10 +1,5 @@
 //! The reasons of a `StandbyCluster`'s conditions.
 
-use std::fmt;
-use std::str::FromStr;
-
-use super::UnknownReason;
-
 string_enum! {
     /// The state of a cluster's failover state machine.
     ///
@@ -70,173 +65,118 @@ string_enum! {
     }
 }
 
-/// The `reason` of a condition. Each variant names the conditions that use it; in addition, `Ready` repeats the reason
-/// of `Available` or `Safe` when one of them is not `True`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ConditionReason {
-    /// Any condition: the cluster's phase explains the status.
-    Phase(Phase),
-    /// `Ready`: every node is healthy, writes are accepted, and a failover would lose nothing.
-    ClusterIsReady,
-    /// `Ready`: fewer nodes are healthy than the spec asks for.
-    NodesNotHealthy,
-    /// `Ready`, `Reconciling`: the cluster is paused.
-    Paused,
-    /// `Available`: the primary accepts writes.
-    AcceptsWrites,
-    /// `Available`: writes wait until a synchronous standby is established.
-    NoSynchronousNode,
-    /// `Available`: the primary's disk is full.
-    DiskFull,
-    /// `Available`: I/O on the primary's disk does not complete.
-    DiskHung,
-    /// `Available`: the database has reached its size quota.
-    QuotaReached,
-    /// `Available`: only the operator cannot reach the primary.
-    PrimaryUnreachableFromOperator,
-    /// `Available`, `Stalled`: no reachable node can report whether the primary works.
-    PrimaryStateUnknown,
-    /// `Available`, `Safe`: the synchronous standby has failed or is leaving.
-    SynchronousNodeFailed,
-    /// `Safe`: a standby is in sync and could take over now.
-    CanFailOver,
-    /// `Safe`: no standby could take over.
-    NoCandidate,
-    /// `Safe`: the primary acknowledges writes without a synchronous standby.
-    Degraded,
-    /// `Safe`, `Stalled`: a node knows of committed entries that the primary is missing.
-    PrimaryMissingCommitted,
-    /// `Reconciling`: pods are being replaced one at a time.
-    RollingUpdate,
-    /// `Reconciling`: nothing is being changed.
-    Steady,
-    /// `Stalled`: a node's pod cannot be scheduled.
-    Unschedulable,
-    /// `Stalled`: the primary has not adopted the recorded view in time.
-    NotAdopted,
-    /// `Stalled`: the spec is invalid.
-    Invalid,
-    /// `Stalled`: no manual intervention is needed.
-    Progressing,
-    /// `Stalled`: a node's image does not support the cluster's format level.
-    UnsupportedImage,
-    /// `Stalled`: a node's volume holds data of another interface.
-    InterfaceMismatch,
-    /// `Ready`: every node of a replica cluster serves reads, however old its data are.
-    ServesReads,
-    /// `Stalled`: replication between sites needs manual intervention; the condition `Replicating`
-    /// or `SitesConnected` has the cause.
-    SiteLinkBroken,
-    /// `Available`: the keys fill their share of the primary's memory limit.
-    MemoryFull,
-    /// `Safe`: one host holds every complete copy. `Ready` does not repeat this reason.
-    SingleHost,
-    /// `Ready`, `Available`, `Stalled`, `GroupsInSync`: the API server refuses one of the cluster's
-    /// objects.
-    ObjectRefused,
-}
-
-impl ConditionReason {
-    /// The reasons that are not phases.
-    const SPECIFIC: [Self; 28] = [
-        Self::ClusterIsReady,
-        Self::NodesNotHealthy,
-        Self::Paused,
-        Self::AcceptsWrites,
-        Self::NoSynchronousNode,
-        Self::DiskFull,
-        Self::DiskHung,
-        Self::QuotaReached,
-        Self::PrimaryUnreachableFromOperator,
-        Self::PrimaryStateUnknown,
-        Self::SynchronousNodeFailed,
-        Self::CanFailOver,
-        Self::NoCandidate,
-        Self::Degraded,
-        Self::PrimaryMissingCommitted,
-        Self::RollingUpdate,
-        Self::Steady,
-        Self::Unschedulable,
-        Self::NotAdopted,
-        Self::Invalid,
-        Self::Progressing,
-        Self::UnsupportedImage,
-        Self::InterfaceMismatch,
-        Self::ServesReads,
-        Self::SiteLinkBroken,
-        Self::MemoryFull,
-        Self::SingleHost,
-        Self::ObjectRefused,
-    ];
-
-    /// Every reason, including one for each [`Phase`].
-    pub const ALL: [Self; Self::SPECIFIC.len() + Phase::ALL.len()] = {
-        let mut all = [Self::Steady; Self::SPECIFIC.len() + Phase::ALL.len()];
-        let mut i = 0;
-        while i < all.len() {
-            all[i] = match i.checked_sub(Self::SPECIFIC.len()) {
-                None => Self::SPECIFIC[i],
-                Some(phase) => Self::Phase(Phase::ALL[phase]),
-            };
-            i += 1;
-        }
-        all
-    };
-
-    /// The released string.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Phase(phase) => phase.as_str(),
-            Self::ClusterIsReady => "ClusterIsReady",
-            Self::NodesNotHealthy => "NodesNotHealthy",
-            Self::Paused => "Paused",
-            Self::AcceptsWrites => "AcceptsWrites",
-            Self::NoSynchronousNode => "NoSynchronousNode",
-            Self::DiskFull => "DiskFull",
-            Self::DiskHung => "DiskHangs",
-            Self::QuotaReached => "QuotaReached",
-            Self::PrimaryUnreachableFromOperator => "OnlyOperatorLostPrimary",
-            Self::PrimaryStateUnknown => "PrimaryOutOfSight",
-            Self::SynchronousNodeFailed => "SynchronousNodeFailed",
-            Self::CanFailOver => "CanFailOver",
-            Self::NoCandidate => "NoCandidate",
-            Self::Degraded => "Degraded",
-            Self::PrimaryMissingCommitted => "PrimaryLacksCommitted",
-            Self::RollingUpdate => "RollingChange",
-            Self::Steady => "Steady",
-            Self::Unschedulable => "NoRoom",
-            Self::NotAdopted => "NotAdopted",
-            Self::Invalid => "Invalid",
-            Self::Progressing => "Progressing",
-            Self::UnsupportedImage => "UnsupportedImage",
-            Self::InterfaceMismatch => "InterfaceMismatch",
-            Self::ServesReads => "ServesReads",
-            Self::SiteLinkBroken => "SiteLinkBroken",
-            Self::MemoryFull => "MemoryFull",
-            Self::SingleHost => "SingleHost",
-            Self::ObjectRefused => "ObjectRefused",
-        }
+string_enum! {
+    /// The `reason` of a condition. Each variant names the conditions that use it; in addition, `Ready` repeats the
+    /// reason of `Available` or `Safe` when one of them is not `True`.
+    ConditionReason {
+        /// `Ready`: every node is healthy, writes are accepted, and a failover would lose nothing.
+        ClusterIsReady = "ClusterIsReady",
+        /// `Ready`: fewer nodes are healthy than the spec asks for.
+        NodesNotHealthy = "NodesNotHealthy",
+        /// `Ready`, `Reconciling`: the cluster is paused.
+        Paused = "Paused",
+        /// `Available`: the primary accepts writes.
+        AcceptsWrites = "AcceptsWrites",
+        /// `Available`: writes wait until a synchronous standby is established.
+        NoSynchronousNode = "NoSynchronousNode",
+        /// `Available`: the primary's disk is full.
+        DiskFull = "DiskFull",
+        /// `Available`: I/O on the primary's disk does not complete.
+        DiskHung = "DiskHangs",
+        /// `Available`: the database has reached its size quota.
+        QuotaReached = "QuotaReached",
+        /// `Available`: only the operator cannot reach the primary.
+        PrimaryUnreachableFromOperator = "OnlyOperatorLostPrimary",
+        /// `Available`, `Stalled`: no reachable node can report whether the primary works.
+        PrimaryStateUnknown = "PrimaryOutOfSight",
+        /// `Available`, `Safe`: the synchronous standby has failed or is leaving.
+        SynchronousNodeFailed = "SynchronousNodeFailed",
+        /// `Safe`: a standby is in sync and could take over now.
+        CanFailOver = "CanFailOver",
+        /// `Safe`: no standby could take over.
+        NoCandidate = "NoCandidate",
+        /// `Safe`: the primary acknowledges writes without a synchronous standby.
+        Degraded = "Degraded",
+        /// `Safe`, `Stalled`: a node knows of committed entries that the primary is missing.
+        PrimaryMissingCommitted = "PrimaryLacksCommitted",
+        /// `Reconciling`: pods are being replaced one at a time.
+        RollingUpdate = "RollingChange",
+        /// `Reconciling`: nothing is being changed.
+        Steady = "Steady",
+        /// `Stalled`: a node's pod cannot be scheduled.
+        Unschedulable = "NoRoom",
+        /// `Stalled`: the primary has not adopted the recorded view in time.
+        NotAdopted = "NotAdopted",
+        /// `Stalled`: the spec is invalid.
+        Invalid = "Invalid",
+        /// `Stalled`: no manual intervention is needed.
+        Progressing = "Progressing",
+        /// `Stalled`: a node's image does not support the cluster's format level.
+        UnsupportedImage = "UnsupportedImage",
+        /// `Stalled`: a node's volume holds data of another interface.
+        InterfaceMismatch = "InterfaceMismatch",
+        /// `Ready`: every node of a replica cluster serves reads, however old its data are.
+        ServesReads = "ServesReads",
+        /// `Stalled`: replication between sites needs manual intervention; the condition `Replicating`
+        /// or `SitesConnected` has the cause.
+        SiteLinkBroken = "SiteLinkBroken",
+        /// `Available`: the keys fill their share of the primary's memory limit.
+        MemoryFull = "MemoryFull",
+        /// `Safe`: one host holds every complete copy. `Ready` does not repeat this reason.
+        SingleHost = "SingleHost",
+        /// `Ready`, `Available`, `Stalled`, `GroupsInSync`: the API server refuses one of the cluster's
+        /// objects.
+        ObjectRefused = "ObjectRefused",
+        /// `SlowNodes`: writes wait for a slow primary or standby.
+        WritesDelayed = "WritesDelayed",
+        /// `SlowNodes`: only nodes that writes do not wait for are slow.
+        ReplicaSlow = "ReplicaSlow",
+        /// `DataDamaged`: the operator will rebuild the damaged nodes.
+        Repairing = "Repairing",
+        /// `DataDamaged`: a damaged node cannot be rebuilt without manual intervention.
+        RepairBlocked = "RepairBlocked",
+        /// `DataDamaged`: two etcd nodes hold different data at the same revision.
+        HashMismatch = "HashMismatch",
+        /// `Safe`: every node that could take over is damaged.
+        DataDamaged = "DataDamaged",
+        /// `Ready`: there are fewer standbys than `spec.synchronousStandbys`.
+        TooFewStandbys = "TooFewStandbys",
+        /// `Reconciling`: the volumes are moving to another storage class.
+        ReplacingVolumes = "ReplacingVolumes",
+        /// `Safe`, which stays true: one zone holds every complete copy, although a node runs in
+        /// another.
+        SingleZone = "SingleZone",
+        /// `Stalled`: a pod of the current spec failed, and has the last healthy spec again.
+        RolledBack = "RolledBack",
+        /// `Stalled`: another controller's finalizer holds a deleted pod or PVC.
+        FinalizerPending = "FinalizerPending",
+        /// `Ready`, `Available`, `Safe`, `Stalled`: a bug in the operator keeps it from reconciling this cluster.
+        InternalError = "InternalError",
+        /// `Ready`, `Available`, `Stalled`: a certificate that the user supplies has expired.
+        CertificateExpired = "CertificateExpired",
+        /// `Importing`: an import has begun and not finished, so no pack runs.
+        ImportInProgress = "ImportInProgress",
+        /// `StorageWarning`: a volume has too few inodes left for more blobs.
+        InodesLow = "InodesLow",
+        /// `StorageWarning`: the primary's last pack failed.
+        PackFailed = "PackFailed",
+        /// `StorageWarning`: the last transaction ID is ahead of the primary's clock.
+        TransactionsInFuture = "TransactionsInFuture",
+        /// `StorageWarning`: a volume is filling up, and `storage.maxSize` cannot expand it.
+        CannotExpand = "CannotGrow",
+        /// `StorageWarning`: the volumes cannot move to the storage class in the spec, or off an
+        /// expiring host. The latter also sets `Stalled`.
+        VolumeReplacementBlocked = "VolumeReplacementBlocked",
+        /// `StorageWarning`: a node cannot read its files to verify them.
+        ScrubFailing = "ScrubFailing",
+        /// `StorageWarning`: a pod tolerates Karpenter's taint, so nothing delays its host's removal.
+        DisruptionTolerated = "DisruptionTolerated",
+        ..Phase
     }
 }
 
 impl From<Phase> for ConditionReason {
     fn from(phase: Phase) -> Self {
         Self::Phase(phase)
-    }
-}
-
-impl fmt::Display for ConditionReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-impl FromStr for ConditionReason {
-    type Err = UnknownReason;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let found = Self::ALL.into_iter().find(|reason| reason.as_str() == text);
-        found.ok_or_else(|| UnknownReason(text.to_owned()))
     }
 }

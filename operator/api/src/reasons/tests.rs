@@ -1,7 +1,7 @@
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
-use crate::v1alpha1::reasons::*;
+use super::*;
 
 /// Also proves that no two variants share a string: the second would parse as the first.
 fn assert_round_trip<T>(all: &[T])
@@ -17,14 +17,13 @@ where
 fn every_variant_round_trips_through_its_string() {
     assert_round_trip(&Phase::ALL);
     assert_round_trip(&ConditionReason::ALL);
-    assert_round_trip(EventReason::ALL);
+    assert_round_trip(&EventReason::ALL);
     assert_round_trip(&EventType::ALL);
     assert_round_trip(&Fault::ALL);
     assert_round_trip(&SiteReason::ALL);
     assert_round_trip(&GroupReason::ALL);
-    assert_round_trip(BackupReason::ALL);
-    assert_round_trip(RelayReason::ALL);
-    assert_round_trip(StorageReason::ALL);
+    assert_round_trip(&BackupReason::ALL);
+    assert_round_trip(&RelayReason::ALL);
 }
 
 #[test]

@@ -43,9 +43,9 @@ fn only_storage_size_is_required() {
     );
     let schema = schema_of("StandbyCluster");
     let defaulted = apply_defaults(&schema, &cluster(&json!({ "storage": { "size": "1Gi" } })));
-    let parsed: standby_api::v1alpha1::StandbyClusterSpec =
+    let parsed: standby_api::StandbyClusterSpec =
         serde_json::from_value(defaulted["spec"].clone()).expect("the defaulted spec parses");
-    let ours: standby_api::v1alpha1::StandbyClusterSpec =
+    let ours: standby_api::StandbyClusterSpec =
         serde_json::from_value(json!({ "storage": { "size": "1Gi" } }))
             .expect("the minimal spec parses");
     assert_eq!(
@@ -329,7 +329,7 @@ fn every_sample_manifest_is_accepted_and_has_no_unknown_field() {
         for document in text.split("\n---\n") {
             let sample: Value = serde_yaml::from_str(document).expect("the sample is YAML");
             assert_eq!(validate(None, &sample), "", "{}", path.display());
-            let spec: standby_api::v1alpha1::StandbyClusterSpec =
+            let spec: standby_api::StandbyClusterSpec =
                 serde_json::from_value(sample["spec"].clone()).expect("the spec parses");
             assert_known(&sample["spec"], &json!(spec));
         }
@@ -616,7 +616,7 @@ fn a_new_cluster_has_a_memory_limit_and_a_stored_one_keeps_its_resources() {
 #[test]
 fn without_credentials_an_external_service_must_list_its_sources() {
     let balancer = json!({ "type": "LoadBalancer" });
-    let errors = |changes: Value| {
+    let with = |changes: Value| {
         let mut spec = json!({
             "storage": { "size": "1Gi" },
             "tls": { "client": "ServerOnly" },
@@ -624,27 +624,33 @@ fn without_credentials_an_external_service_must_list_its_sources() {
         });
         let fields = changes.as_object().expect("an object").clone();
         spec.as_object_mut().expect("an object").extend(fields);
-        validate(None, &cluster(&spec))
+        apply_defaults(&schema_of("StandbyCluster"), &cluster(&spec))
     };
+    let errors = |changes: Value| validate(None, &with(changes));
+    let ranges = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.1.0.0/16"] });
     let sources = json!([{ "cidr": "10.1.0.0/16" }]);
     let group = json!({ "name": "eu", "instances": 1, "service": balancer });
     for refused in [
         json!({}),
         json!({ "tls": { "client": "Disabled" }, "services": { "read": { "type": "NodePort" } } }),
+        json!({ "services": { "readWrite": ranges } }),
         json!({ "services": {}, "replicaGroups": [group] }),
         json!({ "networkPolicy": { "enabled": false, "clientsFrom": sources } }),
     ] {
         let text = errors(refused.clone());
         assert!(text.contains("must list its sources"), "{refused}: {text}");
     }
-    let ranges = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.1.0.0/16"] });
     for accepted in [
         json!({ "tls": { "client": "Mutual" } }),
         json!({ "etcd": { "auth": { "rootPasswordSecret": { "name": "root" } } } }),
-        json!({ "services": { "readWrite": ranges } }),
+        json!({ "services": { "readWrite": ranges }, "networkPolicy": { "enabled": false } }),
         json!({ "services": { "readWrite": { "type": "ClusterIP" } } }),
         json!({ "networkPolicy": { "clientsFrom": sources } }),
     ] {
         assert_eq!(errors(accepted.clone()), "", "{accepted}");
     }
+    // A cluster from before the rule can still be changed, but no other can come to break it.
+    let (exposed, internal) = (with(json!({})), with(json!({ "services": {} })));
+    assert_eq!(validate(Some(&exposed), &with(json!({ "instances": 4 }))), "");
+    assert_rejected(Some(&internal), &exposed, "must list its sources");
 }

@@ -35,7 +35,7 @@ fn manifests_and_api_reference_are_up_to_date() {
 
 #[test]
 fn manifest_directories_have_no_extra_files() {
-    let known: Vec<String> = standby_api::crds()
+    let known: Vec<String> = standby_api::crds::crds()
         .into_iter()
         .map(|(name, _)| name)
         .collect();

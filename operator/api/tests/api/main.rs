@@ -2,5 +2,5 @@
 
 mod cluster_rules;
 mod crds;
-mod v1alpha1;
+mod spec;
 mod view_rules;

@@ -5,8 +5,7 @@ use kube_cel::compile_schema;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use serde_json::{Value, json};
-use standby_api::view::Closed;
-use standby_api::{Consent, ConsentKind, StandbyViewSpec, check_change};
+use standby_api::{Closed, Consent, ConsentKind, StandbyViewSpec, check_change};
 use standby_core::View;
 
 const NODES: [&str; 4] = [

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::NodeRole;
 use standby_api::backup::BackupStatus;
-use standby_api::v1alpha1::reasons::{BackupReason, Phase};
+use standby_api::reasons::{BackupReason, Phase};
 
 use super::{Inputs, Pass, State};
 use crate::limits::LEVEL_BACKUPS;

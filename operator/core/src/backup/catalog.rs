@@ -3,7 +3,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use standby_api::Interface;
 use standby_api::backup::{BACKUP_ROWS_MAX, BackupStatus, BaseBackup, RestorableRange};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::limits::REPORT_AGE_MAX_MS;

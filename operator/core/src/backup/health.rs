@@ -1,7 +1,7 @@
 //! The conditions `BackedUp` and `EarlierArchive`.
 
 use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP, CONDITION_EARLIER_ARCHIVE};
-use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason};
+use standby_api::reasons::{BackupReason as Reason, EventReason};
 use standby_core::Micros;
 
 use super::limits::{LAG_TOLERATED_MS, TROUBLE_TOLERATED_MS};

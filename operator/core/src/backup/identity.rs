@@ -5,7 +5,7 @@
 
 use jiff::SignedDuration;
 use standby_api::backup::{CONDITION_BACKED_UP, CONDITION_RESTORED};
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::BackupReason;
 
 use super::Inputs;
 use super::limits::{IDENTITY_RETRY_MAX_MINUTES, IDENTITY_RETRY_MIN_SECONDS};

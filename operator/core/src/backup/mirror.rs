@@ -3,7 +3,7 @@
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::migration::{MirrorPhase, MirrorStatus};
 use standby_api::names::CONDITION_STALLED;
-use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
+use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 use standby_core::Micros;
 
 use super::limits::{POLL_MS, REPORT_AGE_MAX_MS, TROUBLE_TOLERATED_MS};

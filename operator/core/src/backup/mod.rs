@@ -17,9 +17,9 @@ mod restore_option;
 mod verify;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::StandbyClusterStatus;
 use standby_api::backup::BackupStatus;
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::{BackupReason, EventReason, Phase};
+use standby_api::reasons::{BackupReason, EventReason, Phase};
 use standby_core::Micros;
 
 pub use self::archiver::ArchiverConfig;

@@ -6,7 +6,7 @@
 use jiff::SignedDuration;
 use standby_api::backup::{CONDITION_RESTORED, RestoreFallback};
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{BackupReason as Reason, EventReason, Phase};
+use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State, identity};

@@ -2,7 +2,7 @@
 //!
 //! A cluster that has started is never restored in place, because its volumes may still return.
 
-use standby_api::v1alpha1::reasons::{BackupReason, Phase};
+use standby_api::reasons::{BackupReason, Phase};
 use standby_api::{OptionStatus, names};
 
 use super::Pass;
@@ -72,7 +72,7 @@ impl Pass<'_> {
             loses_up_to: None,
             epoch: None,
             command: Some(format!(
-                "kubectl standby restore NEW-NAME --from {} -n {} --apply --wait",
+                "kubectl standby restore NEW-NAME --from {} -n {} --replaces-source --apply --wait",
                 cluster.name, cluster.namespace
             )),
         };

@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::{BackupStatus, Verification};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 
 use super::limits::{
     CLOCK_SKEW_MAX_MINUTES, VERIFY_RETRY_HOURS, VERIFY_RUN_MAX_HOURS, VERIFY_START_MAX_MINUTES,

@@ -1,6 +1,6 @@
 //! Whether a node's image and volume fit its cluster. Only the administrator can fix a mismatch.
 
-use standby_api::v1alpha1::reasons::{ConditionReason, EventReason};
+use standby_api::reasons::{ConditionReason, EventReason};
 use standby_core::OTHER_INTERFACE_MESSAGE;
 
 use crate::model::{NodeFacts, NodeReport, Observation};

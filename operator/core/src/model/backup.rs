@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::Deserialize;
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::StandbyClusterStatus;
+use standby_api::reasons::BackupReason;
 use standby_core::{Index, Micros};
 
 use super::mirror::MirrorReport;

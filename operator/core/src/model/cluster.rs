@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use standby_api::profile::Profile;
-use standby_api::v1alpha1::{Durability, FailoverMode, Interface, StandbyCluster};
+use standby_api::{Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 

@@ -1,6 +1,6 @@
 //! Kubernetes Events that a plan asks to have emitted.
 
-use standby_api::v1alpha1::reasons::{EventReason, EventType};
+use standby_api::reasons::{EventReason, EventType};
 
 /// An Event on the `StandbyCluster`. Plans repeat it while its cause lasts; the controller emits it
 /// again only when the message changes.

@@ -1,7 +1,7 @@
 //! Version gates: raises the format level, and reports nodes that cannot do what they are asked.
 
-use standby_api::v1alpha1::Interface;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::Interface;
+use standby_api::reasons::EventReason;
 use standby_core::View;
 
 use super::planner::Planner;

@@ -9,7 +9,7 @@ mod rollout;
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase};
+use standby_api::reasons::{EventReason, GroupReason, Phase};
 use standby_core::Micros;
 
 use super::output::GroupPlan;

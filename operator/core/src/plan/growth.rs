@@ -1,6 +1,6 @@
 //! Expands volumes: to `storage.size`, and toward `storage.maxSize` as they fill.
 
-use standby_api::v1alpha1::reasons::{EventReason, StorageReason};
+use standby_api::reasons::{ConditionReason, EventReason};
 use standby_core::Micros;
 
 use super::planner::Planner;
@@ -101,7 +101,7 @@ impl Planner<'_> {
         let message = format!("{why}, and {obstacle}");
         self.plan.emit(EventReason::CannotExpand, &message);
         let warnings = &mut self.plan.storage.warnings;
-        warnings.push((StorageReason::CannotExpand, message));
+        warnings.push((ConditionReason::CannotExpand, message));
     }
 }
 

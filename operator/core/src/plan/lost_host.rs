@@ -1,7 +1,7 @@
 //! Handles pods on a host that is down: when another process may be started on the volume, and when
 //! the volume is discarded with the host.
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 
 use super::planner::Planner;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase, StorageReason};
+use standby_api::reasons::{ConditionReason, EventReason, GroupReason, Phase};
 use standby_core::{Micros, NodeId, View};
 
 use super::options::ManualOption;
@@ -96,9 +96,9 @@ pub struct StoragePlan {
     /// replacement does not stall it.
     pub is_separating: bool,
     /// The warning that stalls the cluster, if a copy cannot leave an expiring host.
-    pub blocked_evacuation: Option<(StorageReason, String)>,
+    pub blocked_evacuation: Option<(ConditionReason, String)>,
     /// Why volumes cannot be expanded or replaced.
-    pub warnings: Vec<(StorageReason, String)>,
+    pub warnings: Vec<(ConditionReason, String)>,
 }
 
 impl Plan {

@@ -1,7 +1,7 @@
 //! The [`Planner`], and the steps that apply to the plan as a whole. The other steps are
 //! implemented in the sibling modules.
 
-use standby_api::v1alpha1::reasons::{EventReason, EventType, Phase};
+use standby_api::reasons::{EventReason, EventType, Phase};
 use standby_core::Micros;
 
 use super::options::manual_options;

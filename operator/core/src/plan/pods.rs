@@ -2,7 +2,7 @@
 //! acknowledged write is never deleted.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::health::compatibility::has_other_interface;

@@ -1,7 +1,7 @@
 //! Replaces volumes that work, but are damaged, on an expiring or shared host, or in the wrong storage
 //! class. This only deletes one PVC; the node is then rebuilt like any other whose PVC was deleted.
 
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason, Phase, StorageReason};
+use standby_api::reasons::{ConditionReason, EventReason, GroupReason, Phase};
 use standby_core::Micros;
 
 use super::planner::Planner;
@@ -56,7 +56,7 @@ impl Planner<'_> {
         );
         self.plan.emit(EventReason::ActionNeeded, &message);
         let warnings = &mut self.plan.storage.warnings;
-        warnings.push((StorageReason::DisruptionTolerated, message));
+        warnings.push((ConditionReason::DisruptionTolerated, message));
     }
 
     fn rebuild_damaged_nodes(&mut self) {
@@ -123,7 +123,7 @@ impl Planner<'_> {
         }
         let message = format!("{why}, which cannot be rebuilt elsewhere: {}", delay.why());
         self.plan.emit(EventReason::ActionNeeded, &message);
-        let warning = (StorageReason::VolumeReplacementBlocked, message);
+        let warning = (ConditionReason::VolumeReplacementBlocked, message);
         // A replica group never stalls its cluster (V12).
         if observation.wanted(name) || observation.cluster.sites.is_replica() {
             self.plan.storage.blocked_evacuation = Some(warning.clone());
@@ -235,7 +235,7 @@ impl Planner<'_> {
             self.plan
                 .emit(EventReason::VolumeReplacementBlocked, &message);
             let warnings = &mut self.plan.storage.warnings;
-            warnings.push((StorageReason::VolumeReplacementBlocked, message));
+            warnings.push((ConditionReason::VolumeReplacementBlocked, message));
         } else if observation.cluster.policy.may_move(observation.wall) == MayMove::Yes {
             let progress = format!("{} left to move to storage class {class}", left.len());
             self.plan.storage.class_change = Some(progress);

@@ -1,6 +1,6 @@
 //! Reports the nodes that are resyncing.
 
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::planner::Planner;

@@ -1,6 +1,6 @@
 //! Carries out the next step of a rolling update.
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::limits;

@@ -1,7 +1,7 @@
 //! Plans the changes of a site's role, and what a replica cluster needs beyond the plan for a
 //! replica group.
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View};
 
 use super::planner::Planner;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::{EventReason, EventType};
+use standby_api::reasons::{EventReason, EventType};
 use standby_core::{NodeId, View};
 
 use super::planner::Planner;

@@ -1,7 +1,7 @@
 //! Replaces broken pods outside the order of a rolling update, which would never reach them because
 //! it waits for a healthy cluster. Their volumes are not touched.
 
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::planner::Planner;

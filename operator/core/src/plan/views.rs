@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Epoch, NodeId, View};
 
 use super::planner::Planner;

@@ -1,6 +1,6 @@
 //! Handles volumes that are being deleted, lost, or refused by their node.
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 
 use super::planner::Planner;

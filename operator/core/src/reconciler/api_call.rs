@@ -1,6 +1,6 @@
 //! The urgency and the failures of Kubernetes API calls.
 
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 
 use crate::model::Event;
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::v1alpha1::reasons::Phase;
+use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId};
 
 use super::limits::{REBALANCE_AGAIN_MS, REBALANCE_PAUSE_MS, REBALANCE_SLOT_MS};

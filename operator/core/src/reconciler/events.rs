@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Epoch;
 
 use super::limits::EVENTS_REMEMBERED_MAX;

@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::{RolloutStatus, StandbyCluster, UpgradeState};
+use standby_api::{RolloutStatus, StandbyCluster, UpgradeState};
 
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::Settings;
@@ -41,7 +41,7 @@ impl Standing {
             Some(rollout) => state_for_image(rollout, image)?,
         };
         Some(Self {
-            wave: spec.maintenance_wave.unwrap_or_default(),
+            wave: spec.maintenance.wave.unwrap_or_default(),
             name: format!("{}/{}", meta.namespace.as_ref()?, meta.name.as_ref()?),
             state,
         })

@@ -37,7 +37,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::{Backoff, Epoch, Micros};
 
 pub use self::api_call::{ApiFailure, FailureKind, Urgency};

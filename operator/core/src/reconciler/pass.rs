@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use standby_api::StandbyView;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View, ViewChange};
 
 use super::api_call::{ApiFailure, FailureKind, Urgency};

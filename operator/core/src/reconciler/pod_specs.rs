@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::v1alpha1::HealthyPodSpec;
+use standby_api::HealthyPodSpec;
 
 use crate::health::writes;
 use crate::model::{Observation, PodFacts};

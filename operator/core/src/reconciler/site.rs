@@ -1,7 +1,7 @@
 //! Derives a site's role from its view object, and the endpoints of the Services that depend on it.
 
 use standby_api::site::SiteRole;
-use standby_api::v1alpha1::{NodeRole, StandbyClusterStatus};
+use standby_api::{NodeRole, StandbyClusterStatus};
 
 use super::Reconciler;
 use super::endpoint::endpoint_targets;

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::names;
-use standby_api::v1alpha1::{Deletion, RolloutStatus, StandbyCluster};
+use standby_api::{Deletion, RolloutStatus, StandbyCluster, names};
 use standby_core::ClusterId;
 
 use super::pod_specs::PodSpecs;

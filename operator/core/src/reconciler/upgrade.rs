@@ -9,8 +9,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::names;
-use standby_api::v1alpha1::{NextStep, StandbyClusterStatus, UpgradeState as State, UpgradeStatus};
+use standby_api::{NextStep, StandbyClusterStatus, UpgradeState as State, UpgradeStatus, names};
 use standby_core::Micros;
 
 use super::Reconciler;

@@ -1,8 +1,7 @@
 //! The `StandbyView` object, which holds the recorded view, the history of data losses and the
 //! format level.
 
-use standby_api::view::Closed;
-use standby_api::{Consent, DataLoss, StandbyView, StandbyViewSpec, names};
+use standby_api::{Closed, Consent, DataLoss, StandbyView, StandbyViewSpec, names};
 use standby_core::{Epoch, Index, Loss, Position, View};
 
 use super::meta;

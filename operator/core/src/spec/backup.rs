@@ -8,7 +8,8 @@ use croner::Cron;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp};
 use standby_api::backup::{Backup, Bootstrap, OnCreate, Restore, Revisions, Store};
-use standby_api::v1alpha1::{EtcdSource, Interface, Resources, StandbyClusterSpec};
+use standby_api::migration::EtcdSource;
+use standby_api::{Interface, Resources, StandbyClusterSpec};
 
 use super::groups::member_of;
 use super::invalid::{Invalid, check_memory_limit};
@@ -154,7 +155,7 @@ impl Checker<'_> {
             "spec.backup.retention",
             &backup.retention,
             &RETENTION,
-            "a duration between 1h and 100 years, such as 720h for 30 days",
+            "a duration between 1h and 100 years, such as 30d",
         );
         let archive = Archive {
             store: backup.store.clone(),
@@ -175,9 +176,8 @@ impl Checker<'_> {
         range: &RangeInclusive<SignedDuration>,
         expected: &str,
     ) -> Option<SignedDuration> {
-        let parsed = text
-            .parse()
-            .ok()
+        let parsed = (standby_core::input::duration(text).ok())
+            .and_then(|duration| duration.try_into().ok())
             .filter(|duration| range.contains(duration));
         self.require(parsed.is_some(), field, expected, text);
         parsed

@@ -1,8 +1,7 @@
 //! Replica groups. Each is validated into a [`ValidatedCluster`] of its own, from which its pods,
 //! volumes and Service are built like the cluster's.
 
-use standby_api::names;
-use standby_api::v1alpha1::{Interface, Promotion, ReplicaGroup, StandbyClusterSpec};
+use standby_api::{Interface, Promotion, ReplicaGroup, StandbyClusterSpec, names};
 
 use super::invalid::{Invalid, check_range};
 use super::quantity;

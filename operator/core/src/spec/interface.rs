@@ -7,7 +7,7 @@ mod zeo;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use standby_api::v1alpha1::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
+use standby_api::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
 
 pub(crate) use self::etcd::default_quota;
 use super::invalid::Invalid;
@@ -40,7 +40,7 @@ pub(super) fn validate(
         (
             "spec.etcd",
             Interface::Etcd,
-            spec.etcd != EtcdOptions::default() || spec.etcd_tenant_quota.is_some(),
+            spec.etcd != EtcdOptions::default(),
         ),
         ("spec.zeo", Interface::Zeo, spec.zeo.is_some()),
     ];

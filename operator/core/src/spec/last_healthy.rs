@@ -6,7 +6,7 @@
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::v1alpha1::{HealthyPodSpec, StandbyCluster};
+use standby_api::{HealthyPodSpec, StandbyCluster};
 
 use super::validate::validate;
 use super::validated::{PodHistory, Settings, ValidatedCluster};

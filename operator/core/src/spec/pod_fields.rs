@@ -1,7 +1,7 @@
 //! Extracts the part of a spec that `status.rollout.lastHealthy` records.
 
 use serde_json::{Value, json};
-use standby_api::v1alpha1::StandbyClusterSpec;
+use standby_api::StandbyClusterSpec;
 
 /// The fields of `spec` that affect pods, without the empty ones.
 pub(super) fn pod_fields(spec: &StandbyClusterSpec) -> Value {
@@ -20,10 +20,6 @@ pub(super) fn pod_fields(spec: &StandbyClusterSpec) -> Value {
         "etcd": spec.etcd,
         "zeo": spec.zeo,
     });
-    // The type keeps this field of `etcd` beside it.
-    if let Some(quota) = &spec.etcd_tenant_quota {
-        fields["etcd"]["tenantQuota"] = quota.as_str().into();
-    }
     if let Some(fields) = fields.as_object_mut() {
         fields.retain(|_, value| !value.is_null() && *value != json!({}) && *value != json!([]));
     }

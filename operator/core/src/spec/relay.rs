@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::DeepMerge as _;
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Client, RelayFallback, RelayMode, Resources, StandbyClusterSpec};
+use standby_api::{Client, RelayFallback, RelayMode, Resources, StandbyClusterSpec};
 
 use super::embedded::{self, members};
 use super::groups;

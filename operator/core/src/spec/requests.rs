@@ -97,7 +97,7 @@ pub enum RequestError {
         given: String,
     },
     /// The annotation has the request prefix but an unknown name.
-    #[error("unknown request; valid requests are {}", orders::all().map(short).collect::<Vec<_>>().join(", "))]
+    #[error("unknown request; valid requests are {}", orders::ALL.map(short).join(", "))]
     Unknown,
     /// The value is neither `true` nor `false`.
     #[error("it must be \"true\" or \"false\"")]

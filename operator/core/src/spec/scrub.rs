@@ -2,8 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::SignedDuration;
-use standby_api::v1alpha1::Scrub;
+use standby_api::Scrub;
 
 use super::invalid::{Invalid, or_error};
 use super::quantity;
@@ -22,8 +21,8 @@ pub struct ScrubSettings {
 
 pub(super) fn validate(scrub: &Scrub, errors: &mut Vec<Invalid>) -> ScrubSettings {
     let given = &scrub.interval;
-    let seconds = (given.parse::<SignedDuration>().ok())
-        .and_then(|interval| u64::try_from(interval.as_secs()).ok())
+    let seconds = (standby_core::input::duration(given).ok())
+        .map(|interval| interval.as_secs())
         .filter(|seconds| INTERVAL_SECONDS.contains(seconds));
     let field = "spec.scrub.interval";
     let expected = "a duration from 1m to 8760h";

@@ -1,6 +1,6 @@
 //! Validates the Services, and decides which clients may reach them.
 
-use standby_api::v1alpha1::{Client, Interface, NetworkSource, ServiceTemplate, StandbyClusterSpec};
+use standby_api::{Client, Interface, NetworkSource, ServiceTemplate, StandbyClusterSpec};
 
 use super::invalid::{Invalid, check_reserved};
 use super::sites::is_cidr;
@@ -33,22 +33,8 @@ impl ValidatedCluster {
         if !policy.clients_from.is_empty() || specs.all(Self::authenticates_clients) {
             return policy.clients_from.clone();
         }
-        let services = &self.services;
-        let templates = [
-            &services.read_write,
-            &services.read_only,
-            &services.read,
-            &services.high_availability,
-        ];
-        let ranges = templates
-            .into_iter()
-            .flat_map(|template| &template.load_balancer_source_ranges);
-        let outside = ranges.map(|range| NetworkSource {
-            cidr: Some(range.clone()),
-            ..NetworkSource::default()
-        });
         let own_namespace = NetworkSource::default();
-        [own_namespace].into_iter().chain(outside).collect()
+        vec![own_namespace]
     }
 
     fn authenticates_clients(&self) -> bool {
@@ -95,7 +81,11 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
     }
 }
 
-fn check_cidrs<'a>(errors: &mut Vec<Invalid>, field: &str, blocks: impl Iterator<Item = &'a String>) {
+fn check_cidrs<'a>(
+    errors: &mut Vec<Invalid>,
+    field: &str,
+    blocks: impl Iterator<Item = &'a String>,
+) {
     errors.extend(blocks.filter(|block| !is_cidr(block)).map(|block| {
         let problem = format!("must hold CIDR blocks, such as 10.1.0.0/16, was {block:?}");
         Invalid::field(field, problem)

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
+use standby_api::StandbyClusterSpec;
 use standby_api::site::{self, Feed, FeedSite, ReplicaOf};
-use standby_api::v1alpha1::StandbyClusterSpec;
 use standby_core::{Epoch, Position, View};
 
 use super::invalid::Invalid;

@@ -11,9 +11,8 @@ pub use super::validated::{
 };
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use standby_api::names;
-use standby_api::v1alpha1::{
-    Deletion, Durability, Promotion, StandbyCluster, StandbyClusterSpec, Storage,
+use standby_api::{
+    Deletion, Durability, Promotion, StandbyCluster, StandbyClusterSpec, Storage, names,
 };
 use standby_core::{ClusterId, Micros};
 
@@ -78,7 +77,7 @@ pub fn validate_for_failover(
     let existing = usize::try_from(existing).unwrap_or_default();
     let max_instances = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
     checked.instances = checked.instances.min(max_instances).max(existing).max(1);
-    let default = standby_api::v1alpha1::Failover::default();
+    let default = standby_api::Failover::default();
     let is_invalid = |prefix: &str| {
         validator.0.iter().any(|invalid| match invalid {
             Invalid::Range { field, .. } => field.starts_with(prefix),
@@ -236,7 +235,7 @@ impl Validator {
             &pods.annotations,
         );
         self.resources(&spec.resources);
-        let wave = spec.maintenance_wave.unwrap_or_default();
+        let wave = spec.maintenance.wave.unwrap_or_default();
         self.range("spec.maintenance.wave", wave.into(), 0, 1_000);
         sites::check(spec, &mut self.0);
         let size_bytes = self.size(&spec.storage.size);
@@ -300,7 +299,7 @@ impl Validator {
 
     fn policy(
         &mut self,
-        failover: &standby_api::v1alpha1::Failover,
+        failover: &standby_api::Failover,
         maintenance: &standby_api::Maintenance,
     ) -> Policy {
         let limit = &failover.limit;

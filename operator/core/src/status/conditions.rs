@@ -4,9 +4,8 @@ use std::fmt::Display;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::names;
-use standby_api::reasons::{ConditionReason as Reason, Phase};
+use standby_api::reasons::{BackupReason, ConditionReason as Reason, Phase};
 use standby_api::site::{CONDITION_REPLICATING, CONDITION_SITES_CONNECTED};
-use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
 use standby_core::{Micros, View};
 
 use super::condition_builder::build_condition;
@@ -100,7 +99,7 @@ pub(super) fn conditions(
     let stalled = with_problem(stalled, expired_certificates(inputs, Impact::Indirect));
     let stalled = with_problem(stalled, pending_finalizer(inputs));
     let rolled_back = Hold::after_any_rollback(&observation.cluster);
-    let rolled_back = rolled_back.map(|hold| (HealthReason::RolledBack, hold.why()));
+    let rolled_back = rolled_back.map(|hold| (Reason::RolledBack, hold.why()));
     let stalled = with_problem(stalled, rolled_back);
     let low_limit = trial::low_limit(observation).map(|limit| {
         let message = format!("the rolling update has stopped, because {}", limit.message);
@@ -125,7 +124,7 @@ pub(super) fn conditions(
 /// Reports a node whose deleted pod or PVC has long been held by another controller's finalizer.
 /// Nodes that never take over count only in a replica cluster, because a replica group never
 /// affects its cluster (V12).
-fn pending_finalizer(inputs: Inputs<'_>) -> Option<(HealthReason, String)> {
+fn pending_finalizer(inputs: Inputs<'_>) -> Option<(Reason, String)> {
     let limit = Micros::from_millis(limits::FINALIZER_STALLS_AFTER_MS);
     let observation = inputs.observation;
     let is_replica = observation.cluster.sites.is_replica();
@@ -136,7 +135,7 @@ fn pending_finalizer(inputs: Inputs<'_>) -> Option<(HealthReason, String)> {
         {
             let advice = "check the controller that owns it, or remove the finalizer";
             let message = format!("{name}: {held}; {advice}");
-            return Some((HealthReason::FinalizerPending, message));
+            return Some((Reason::FinalizerPending, message));
         }
     }
     None
@@ -275,7 +274,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
     if successors.is_empty() {
         let names = damaged.join(", ");
         let message = format!("only damaged copies could take over from {primary}: {names}");
-        return Status::False.because(HealthReason::DataDamaged, message);
+        return Status::False.because(Reason::DataDamaged, message);
     }
     if plan.phase == Phase::ReplacingSynchronous
         && view
@@ -300,7 +299,7 @@ fn safe(observation: &Observation, plan: &Plan) -> State {
     let shortfall = shortfall.unwrap_or_default();
     let message = format!("{names} {have} every acknowledged write{shortfall}");
     match single_zone(observation, view) {
-        Some(risk) => Status::True.because(HealthReason::SingleZone, format!("{risk}; {message}")),
+        Some(risk) => Status::True.because(Reason::SingleZone, format!("{risk}; {message}")),
         None => Status::True.because(Reason::CanFailOver, message),
     }
 }
@@ -349,10 +348,7 @@ fn ready(
     }
     let message = format!("{healthy} of {wanted} nodes are healthy{cause}");
     if let Some(shortfall) = standby_shortfall(observation) {
-        Status::False.because(
-            HealthReason::TooFewStandbys,
-            format!("{shortfall}; {message}"),
-        )
+        Status::False.because(Reason::TooFewStandbys, format!("{shortfall}; {message}"))
     } else if healthy < wanted {
         Status::False.because(Reason::NodesNotHealthy, format!("only {message}"))
     } else {
@@ -390,9 +386,9 @@ fn with_obstacle(inputs: Inputs<'_>, state: State, impact: Impact) -> State {
     }
 }
 
-fn expired_certificates(inputs: Inputs<'_>, impact: Impact) -> Option<(HealthReason, String)> {
+fn expired_certificates(inputs: Inputs<'_>, impact: Impact) -> Option<(Reason, String)> {
     let message = inputs.tracker.certificates.expired(impact)?;
-    Some((HealthReason::CertificateExpired, message))
+    Some((Reason::CertificateExpired, message))
 }
 
 /// Makes `Ready` name a refusal that clients notice, or that may be why nodes are missing.
@@ -498,7 +494,7 @@ fn reconciling(observation: &Observation, plan: &Plan, stalled: &State, ready: &
     if matches!(plan.phase, Phase::Healthy | Phase::Replica)
         && let Some(progress) = &plan.storage.class_change
     {
-        return Status::True.because(HealthReason::ReplacingVolumes, progress);
+        return Status::True.because(Reason::ReplacingVolumes, progress);
     }
     let is_settled = matches!(plan.phase, Phase::Healthy | Phase::Alone)
         && (ready.is_true() || writes::obstacle(observation) == Some(Obstacle::Space));

@@ -1,6 +1,6 @@
 //! The one-line summary in `status.phase`.
 
-use standby_api::v1alpha1::reasons::{Phase, StorageReason};
+use standby_api::reasons::{ConditionReason, Phase};
 
 use super::conditions::standby_shortfall;
 use super::fields::truncate;
@@ -120,7 +120,7 @@ fn damage(inputs: Inputs<'_>) -> Option<String> {
 fn class_change(inputs: Inputs<'_>) -> Option<String> {
     let storage = &inputs.plan.storage;
     let mut warnings = storage.warnings.iter();
-    if warnings.any(|(reason, _)| *reason == StorageReason::VolumeReplacementBlocked) {
+    if warnings.any(|(reason, _)| *reason == ConditionReason::VolumeReplacementBlocked) {
         return Some("Waiting for user action: the volumes cannot be replaced".into());
     }
     Some(format!(

@@ -1,6 +1,6 @@
 //! The inputs from which a status is built.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 
 use crate::model::{Moment, Observation};
 use crate::plan::Plan;

@@ -3,9 +3,8 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::names;
-use standby_api::v1alpha1::reasons::{BackupReason, HealthReason};
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::reasons::{BackupReason, ConditionReason};
+use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use super::fields::truncate_text;
 
@@ -20,7 +19,7 @@ pub fn after_internal_error(
         "a bug keeps the operator from reconciling this cluster, so it cannot fail over; the operator \
          keeps trying. Please report it: {error}"
     );
-    let reason = HealthReason::InternalError.as_str();
+    let reason = ConditionReason::InternalError.as_str();
     let conditions = [
         (names::CONDITION_READY, "Unknown", reason),
         (names::CONDITION_AVAILABLE, "Unknown", reason),

@@ -25,8 +25,7 @@ mod shortage;
 mod site;
 mod storage;
 
-use standby_api::names;
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::{StandbyClusterStatus, names};
 
 pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
@@ -96,32 +95,34 @@ pub fn status(
     conditions.extend(storage::conditions(inputs));
     conditions.extend(scrubs::condition(inputs));
     conditions.extend(nodes::slow_condition(inputs));
-    let mut status = StandbyClusterStatus::default();
-    status.conditions = conditions;
-    status.observed_generation = Some(cluster.generation);
-    status.phase = Some(headline::headline(inputs, &unhealthy));
-    status.why = Some(truncate_text(&plan.why));
-    status.next = requests::next_steps(plan);
-    status.options = requests::options(plan);
-    status.scrubs = scrubs::rows(inputs);
-    status.orders = requests::rows(inputs, scrubs::verdict(inputs, &status.scrubs).as_ref());
-    status.data_loss.clone_from(&observation.losses);
-    // The epoch of a lost view is kept, because a first view is created only if there never was
-    // one (V10).
-    status.epoch = view
-        .map(|view| saturating_i64(view.epoch.0))
-        .or_else(|| previous?.epoch.filter(|_| !cluster.sites.is_replica()));
-    status.primary = view.map(|view| view.primary.name.clone());
-    status.synchronous_standby = (!synchronous.is_empty()).then(|| synchronous.join(","));
-    status.synchronous = synchronous;
-    status.replicas = saturating_i32(pods);
-    status.ready_replicas = saturating_i32(healthy);
-    status.nodes_ready = Some(format!("{healthy}/{wanted}"));
-    status.selector = Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name));
-    status.nodes = nodes;
-    status.replica_groups = groups::rows(inputs);
-    status.hosts_without_relay = relay::hosts_without_relay(observation);
-    status.site = site::status(inputs);
-    status.failovers = failovers::rows(inputs);
-    status
+    let scrubs = scrubs::rows(inputs);
+    StandbyClusterStatus {
+        conditions,
+        observed_generation: Some(cluster.generation),
+        phase: Some(headline::headline(inputs, &unhealthy)),
+        why: Some(truncate_text(&plan.why)),
+        next: requests::next_steps(plan),
+        options: requests::options(plan),
+        orders: requests::rows(inputs, scrubs::verdict(inputs, &scrubs).as_ref()),
+        scrubs,
+        data_loss: observation.losses.clone(),
+        // The epoch of a lost view is kept, because a first view is created only if there never was
+        // one (V10).
+        epoch: view
+            .map(|view| saturating_i64(view.epoch.0))
+            .or_else(|| previous?.epoch.filter(|_| !cluster.sites.is_replica())),
+        primary: view.map(|view| view.primary.name.clone()),
+        synchronous_standby: (!synchronous.is_empty()).then(|| synchronous.join(",")),
+        synchronous,
+        replicas: saturating_i32(pods),
+        ready_replicas: saturating_i32(healthy),
+        nodes_ready: Some(format!("{healthy}/{wanted}")),
+        selector: Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name)),
+        nodes,
+        replica_groups: groups::rows(inputs),
+        hosts_without_relay: relay::hosts_without_relay(observation),
+        site: site::status(inputs),
+        failovers: failovers::rows(inputs),
+        ..Default::default()
+    }
 }

@@ -1,9 +1,8 @@
 //! The per-node rows in `status.nodes`, and the condition `SlowNodes`.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::names;
-use standby_api::v1alpha1::NodeStatus;
-use standby_api::v1alpha1::reasons::HealthReason;
+use standby_api::reasons::ConditionReason;
+use standby_api::{NodeStatus, names};
 
 use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
@@ -86,9 +85,9 @@ pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
         .iter()
         .partition(|node| inputs.observation.view_needs(&node.name));
     let reason = if awaited.is_empty() {
-        HealthReason::ReplicaSlow
+        ConditionReason::ReplicaSlow
     } else {
-        HealthReason::WritesDelayed
+        ConditionReason::WritesDelayed
     };
     let nodes = awaited.iter().chain(&others);
     let parts: Vec<String> = nodes.map(ToString::to_string).collect();

@@ -1,6 +1,6 @@
 //! Strips numbers from messages to deduplicate Events and status writes.
 
-use standby_api::v1alpha1::{GroupNodeStatus, StandbyClusterStatus};
+use standby_api::{GroupNodeStatus, StandbyClusterStatus};
 
 /// Removes the numbers from a message, so that messages that differ only in a duration or a count
 /// compare equal. A number must be a separate word to be recognized.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::v1alpha1::reasons::RelayReason;
+use standby_api::reasons::RelayReason;
 use standby_api::{addresses, names};
 
 use super::inputs::Inputs;

@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{ConditionReason, RelayReason};
+use standby_api::reasons::{ConditionReason, RelayReason};
 
 use super::condition_builder::build_condition;
 use super::inputs::Inputs;

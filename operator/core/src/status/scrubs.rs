@@ -2,10 +2,9 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
-use standby_api::names;
 use standby_api::orders::short;
-use standby_api::v1alpha1::reasons::HealthReason;
-use standby_api::v1alpha1::{OrderOutcome, ScrubStatus};
+use standby_api::reasons::ConditionReason;
+use standby_api::{OrderOutcome, ScrubStatus, names};
 
 use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
@@ -77,13 +76,13 @@ pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
         rebuilds.partition(|delay| matches!(delay, Delay::Blocked(_)));
     let mismatch = damage::hash_mismatch(inputs.observation);
     let reason = if mismatch.is_some() {
-        HealthReason::HashMismatch
+        ConditionReason::HashMismatch
     } else if !blocked.is_empty() {
-        HealthReason::RepairBlocked
+        ConditionReason::RepairBlocked
     } else if waiting.is_empty() {
         return None;
     } else {
-        HealthReason::Repairing
+        ConditionReason::Repairing
     };
     let parts = mismatch
         .as_deref()

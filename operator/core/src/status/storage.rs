@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::names::{CONDITION_IMPORTING, CONDITION_STORAGE_WARNING};
-use standby_api::v1alpha1::reasons::StorageReason as Reason;
+use standby_api::reasons::ConditionReason as Reason;
 
 use super::condition_builder::build_condition;
 use super::inputs::Inputs;

@@ -1,9 +1,9 @@
 //! The user's certificates whose renewal is overdue, as of the last time that their Secrets were read.
 
 use jiff::Timestamp;
+use standby_api::StandbyClusterStatus;
 use standby_api::names::{CONDITION_AVAILABLE, CONDITION_READY, CONDITION_STALLED};
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::{EventReason, HealthReason};
+use standby_api::reasons::{ConditionReason, EventReason};
 
 use super::Impact;
 use crate::model::Event;
@@ -26,7 +26,7 @@ impl Certificates {
 
     /// Keeps what the previous leader reported until the Secrets have been read.
     pub(super) fn restore(&mut self, status: &StandbyClusterStatus) {
-        let reason = HealthReason::CertificateExpired.as_str();
+        let reason = ConditionReason::CertificateExpired.as_str();
         let kinds = [
             (CONDITION_AVAILABLE, Impact::Writes),
             (CONDITION_READY, Impact::Clients),

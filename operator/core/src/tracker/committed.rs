@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::v1alpha1::CommittedStatus;
+use standby_api::CommittedStatus;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, View};
 
 use crate::model::{NodeReport, Observation};

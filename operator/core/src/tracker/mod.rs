@@ -21,7 +21,7 @@ mod volume_sizes;
 use std::collections::BTreeMap;
 
 use standby_api::reasons::{Fault, Phase};
-use standby_api::v1alpha1::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
+use standby_api::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 use self::blame::Blame;

@@ -6,10 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use standby_api::StandbyClusterStatus;
 use standby_api::names::{CONDITION_AVAILABLE, CONDITION_STALLED};
-use standby_api::reasons::Phase;
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::BackupReason;
+use standby_api::reasons::{BackupReason, Phase};
 use standby_core::{Index, Micros, NodeId};
 
 use crate::limits;

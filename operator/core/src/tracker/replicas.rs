@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use standby_api::v1alpha1::{GroupNodeStatus, Promotion, StandbyClusterStatus};
+use standby_api::{GroupNodeStatus, Promotion, StandbyClusterStatus};
 use standby_core::{Index, Micros};
 
 use crate::model::{Moment, NodeFacts, Observation, PodFacts};

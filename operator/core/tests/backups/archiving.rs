@@ -3,15 +3,13 @@
 use serde_json::json;
 use standby_api::backup::ANNOTATION_BACKUP;
 use standby_api::names::ANNOTATION_PAUSED;
-use standby_api::v1alpha1::reasons::EventReason;
-use standby_api::v1alpha1::{OrderOutcome, StandbyClusterStatus};
+use standby_api::reasons::EventReason;
+use standby_api::{HealthyPodSpec, OrderOutcome, StandbyClusterStatus};
 use standby_core::Index;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::{ArchivedBase, ArchivedRange};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::status::differs;
-
-use standby_api::v1alpha1::HealthyPodSpec;
 
 use super::{World, store, time};
 use crate::support::{ObservationExt, healthy_view};
@@ -229,7 +227,7 @@ fn request_is_done_only_by_a_later_base_backup_and_survives_the_leader() {
 #[test]
 fn archiver_is_replaced_when_the_spec_changes_unless_the_cluster_is_paused() {
     let mut world = World::archiving(false);
-    world.resource.spec.backup.as_mut().unwrap().retention = "720h".into();
+    world.resource.spec.backup.as_mut().unwrap().retention = "30d".into();
     world.annotate(ANNOTATION_PAUSED, "true");
     world.pass();
     assert!(world.has_pod(Task::Archive));

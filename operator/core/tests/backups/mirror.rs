@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use standby_api::OrderOutcome::{self, Accepted, Done, Refused, Void};
 use standby_api::migration::{ANNOTATION_CUTOVER, MirrorPhase, MirrorStatus};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::{Exit, MirrorAnswer, MirrorGoal, MirrorReport};
 use standby_operator_core::resources::backup::Task;

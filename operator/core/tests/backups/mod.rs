@@ -12,8 +12,8 @@ mod verification;
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
-use standby_api::v1alpha1::reasons::EventReason;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::reasons::EventReason;
+use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::{Index, Micros, View};
 use standby_operator_core::backup::{BackupPlan, TaskAction};
 use standby_operator_core::model::{

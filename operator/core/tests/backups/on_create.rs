@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use standby_api::backup::RestoreFallback;
 use standby_api::names::ANNOTATION_FENCE;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Position;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::{Action, NodeFacts, Recorded, TaskPod};

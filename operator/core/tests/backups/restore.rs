@@ -1,7 +1,7 @@
 //! The pod that restores, and the condition `Restored`.
 
 use serde_json::{Value, json};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::model::{Exit, NodeFacts, Recorded};
 use standby_operator_core::resources::backup::Task;
 

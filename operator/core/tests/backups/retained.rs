@@ -1,8 +1,8 @@
 //! A new cluster with `spec.bootstrap` starts only on retained PVCs that began with the same request.
 
 use serde_json::{Value, json};
+use standby_api::StandbyCluster;
 use standby_api::names::ANNOTATION_BOOTSTRAP;
-use standby_api::v1alpha1::StandbyCluster;
 use standby_core::ClusterId;
 use standby_operator_core::resources::pvc::volume_claim;
 use standby_operator_core::spec::validate::validate;
@@ -40,7 +40,12 @@ fn only_volumes_of_the_same_request_are_adopted() {
     let mut invalid = restore_to(8);
     invalid["instances"] = json!(99);
     let snapshot = json!({"bootstrap": {"etcdSnapshot": {"store": store(), "path": "a.db"}}});
+    let copy_with = |field: &str| {
+        json!({"bootstrap": {"etcd": {"endpoints": ["https://old:2379"], field: true}}})
+    };
     for (earlier, spec, is_adopted) in [
+        (copy_with("follow"), copy_with("follow"), true),
+        (copy_with("allowMissingWrites"), copy_with("follow"), false),
         (restore_to(7), restore_to(7), true),
         (restore_to(7), other_credentials, true),
         (restore_to(7), json!({"backup": {"store": store()}}), true),

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use serde_json::json;
 use standby_api::OrderOutcome;
 use standby_api::backup::ANNOTATION_VERIFY_BACKUP;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::resources::backup::Task;
 
 use super::World;

@@ -2,18 +2,17 @@
 //! raise it.
 //!
 //! The alert rules say which condition is critical, and which of its reasons are exempt. The
-//! functions below say which conditions report a problem with each reason. They match every variant,
-//! so a new reason fails to compile, or panics, until it is classified there.
+//! function `conditions_of` says which conditions report a problem with each reason. It matches every
+//! variant, so a new reason fails to compile until it is classified there.
 
 use serde_json::Value;
 use standby_api::names::{
     CONDITION_AVAILABLE as AVAILABLE, CONDITION_DATA_DAMAGED as DATA_DAMAGED,
-    CONDITION_READY as READY, CONDITION_SAFE as SAFE, CONDITION_SLOW_NODES as SLOW_NODES,
-    CONDITION_STALLED as STALLED,
+    CONDITION_IMPORTING as IMPORTING, CONDITION_READY as READY, CONDITION_SAFE as SAFE,
+    CONDITION_SLOW_NODES as SLOW_NODES, CONDITION_STALLED as STALLED,
+    CONDITION_STORAGE_WARNING as STORAGE_WARNING,
 };
-use standby_api::v1alpha1::reasons::{
-    BackupReason, ConditionReason, HealthReason, SiteReason, StorageReason,
-};
+use standby_api::reasons::{BackupReason, ConditionReason, Phase, SiteReason};
 use standby_operator_core::model::PhaseExt;
 
 const RULES: &str = include_str!("../../../../charts/standby/files/alerts.yaml");
@@ -33,6 +32,7 @@ fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
         | Reason::QuotaReached
         | Reason::PrimaryStateUnknown
         | Reason::MemoryFull
+        | Reason::CertificateExpired
         | Reason::ObjectRefused => &[AVAILABLE, STALLED],
         Reason::SynchronousNodeFailed => &[AVAILABLE, SAFE],
         Reason::PrimaryMissingCommitted => &[SAFE, STALLED],
@@ -41,32 +41,34 @@ fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
         | Reason::Invalid
         | Reason::UnsupportedImage
         | Reason::InterfaceMismatch
+        | Reason::RolledBack
+        | Reason::FinalizerPending
         | Reason::SiteLinkBroken => &[STALLED],
-        Reason::NoCandidate | Reason::Degraded | Reason::SingleHost => &[SAFE],
+        Reason::NoCandidate | Reason::Degraded | Reason::SingleHost | Reason::DataDamaged => {
+            &[SAFE]
+        }
         Reason::NodesNotHealthy => &[READY, STALLED],
-        Reason::Paused => &[READY],
+        Reason::Paused | Reason::TooFewStandbys => &[READY],
         Reason::ClusterIsReady
         | Reason::AcceptsWrites
         | Reason::CanFailOver
         | Reason::RollingUpdate
         | Reason::Steady
         | Reason::Progressing
-        | Reason::ServesReads => &[],
-    }
-}
-
-fn conditions_of_health(reason: HealthReason) -> &'static [&'static str] {
-    use HealthReason as Reason;
-    match reason {
+        | Reason::ServesReads
+        | Reason::ReplacingVolumes
+        | Reason::SingleZone => &[],
         Reason::Repairing | Reason::RepairBlocked | Reason::HashMismatch => &[DATA_DAMAGED],
-        Reason::RolledBack | Reason::FinalizerPending => &[STALLED],
-        Reason::CertificateExpired => &[AVAILABLE, STALLED],
         Reason::InternalError => &[AVAILABLE, SAFE, STALLED],
         Reason::WritesDelayed | Reason::ReplicaSlow => &[SLOW_NODES],
-        Reason::DataDamaged => &[SAFE],
-        Reason::TooFewStandbys => &[READY],
-        Reason::ReplacingVolumes | Reason::SingleZone => &[],
-        _ => panic!("say here which conditions report {reason}"),
+        Reason::ImportInProgress => &[IMPORTING],
+        Reason::InodesLow
+        | Reason::PackFailed
+        | Reason::TransactionsInFuture
+        | Reason::CannotExpand
+        | Reason::ScrubFailing
+        | Reason::DisruptionTolerated => &[STORAGE_WARNING],
+        Reason::VolumeReplacementBlocked => &[STORAGE_WARNING, STALLED],
     }
 }
 
@@ -75,11 +77,10 @@ fn reasons_of(condition: &str) -> Vec<&'static str> {
     let mut all: Vec<(&str, &[&str])> = vec![
         (BackupReason::Mirroring.as_str(), &[AVAILABLE]),
         (BackupReason::RestoreFailed.as_str(), &[STALLED]),
-        (StorageReason::VolumeReplacementBlocked.as_str(), &[STALLED]),
     ];
-    all.extend(ConditionReason::ALL.map(|reason| (reason.as_str(), conditions_of(reason))));
-    for &reason in HealthReason::ALL {
-        all.push((reason.as_str(), conditions_of_health(reason)));
+    let phases = Phase::ALL.map(ConditionReason::Phase);
+    for reason in ConditionReason::ALL.into_iter().chain(phases) {
+        all.push((reason.as_str(), conditions_of(reason)));
     }
     // `SiteLinkBroken` stands for each of these.
     for reason in SiteReason::ALL

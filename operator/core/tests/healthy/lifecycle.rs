@@ -1,8 +1,8 @@
 //! What users do to a healthy cluster now and then.
 
 use serde_json::{Value, json};
-use standby_api::v1alpha1::OrderOutcome;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::OrderOutcome;
+use standby_api::reasons::{EventReason, Phase};
 
 use super::{Healthy, PRODUCTION_ETCD, PRODUCTION_ZEO};
 use crate::simulation::Host;

@@ -8,9 +8,9 @@ mod year;
 
 use jiff::Timestamp;
 use serde_json::Value;
+use standby_api::UpgradeState;
 use standby_api::backup::BackupStatus;
-use standby_api::v1alpha1::UpgradeState;
-use standby_api::v1alpha1::reasons::{EventReason, EventType};
+use standby_api::reasons::{EventReason, EventType};
 use standby_operator_core::model::RelayHosts;
 use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::backup::Task;

@@ -6,7 +6,7 @@ use jiff::civil::{Date, Weekday, date};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{SignedDuration, Timestamp, ToSpan};
 use serde_json::json;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::model::{KvHash, ScrubPass};
 use standby_operator_core::resources::ca_rotation::Step;
 

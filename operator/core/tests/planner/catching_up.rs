@@ -1,7 +1,7 @@
 //! Nodes that are far behind the primary, by entries or by bytes.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 use standby_operator_core::limits::{CAUGHT_UP_LAG_BYTES_MAX, POD_STUCK_MS};
 use standby_operator_core::model::{Action, Observation, Peer};

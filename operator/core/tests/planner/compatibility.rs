@@ -1,7 +1,7 @@
 //! Version gates: images and volumes that do not suit the cluster, and the format level.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::OTHER_INTERFACE_MESSAGE;
 use standby_operator_core::model::{Action, Observation};
 use standby_operator_core::plan::Plan;

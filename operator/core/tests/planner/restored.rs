@@ -1,7 +1,7 @@
 //! Pods that a backup tool has recreated, and pods that wait for their volume.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Micros;
 use standby_operator_core::model::{Container, Observation, Stream};
 

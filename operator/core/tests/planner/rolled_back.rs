@@ -1,8 +1,7 @@
 //! V11: volumes that were rolled back, as far as the operator can detect it.
 
-use standby_api::names;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{CommittedStatus, StandbyClusterStatus};
+use standby_api::{CommittedStatus, StandbyClusterStatus, names};
 use standby_core::{Index, Micros};
 use standby_operator_core::model::{LinkState, NodeRole, Observation, Precondition, Recorded};
 use standby_operator_core::plan::plan;
@@ -373,8 +372,10 @@ fn promotes_with_status(uid: &str, edit: impl Fn(&mut Observation, &mut Committe
     observation.lose(2);
     observation.lose(3);
     edit(&mut observation, &mut committed);
-    let mut status = StandbyClusterStatus::default();
-    status.committed = Some(committed);
+    let status = StandbyClusterStatus {
+        committed: Some(committed),
+        ..Default::default()
+    };
     let mut tracker = Tracker::default();
     tracker.restore_committed(&status, uid);
     (0..5).any(|minutes| {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus, StandbyView, StandbyViewSpec};
+use standby_api::{StandbyCluster, StandbyClusterStatus, StandbyView, StandbyViewSpec};
 use standby_core::{Micros, View};
 use standby_operator_core::model::{Observation, PlannedAction};
 use standby_operator_core::reconciler::background::CachedObjects;

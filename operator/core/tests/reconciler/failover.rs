@@ -1,6 +1,6 @@
 //! The order of effects on the failover path, and the handling of failed and lost API calls.
 
-use standby_api::v1alpha1::reasons::{EventReason, Phase};
+use standby_api::reasons::{EventReason, Phase};
 use standby_core::Micros;
 use standby_operator_core::model::LinkState;
 use standby_operator_core::reconciler::limits::{

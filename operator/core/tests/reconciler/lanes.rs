@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Micros;
 use standby_operator_core::limits::SERVICE_UPDATE_MS;
 use standby_operator_core::model::{

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_operator_core::model::{Action, cluster_facts};
 
 use standby_operator_core::resources::pod::{built_from, pod};

@@ -1,6 +1,6 @@
 //! The read-write slice of each address family, and refusals to write it.
 
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::model::Event;
 use standby_operator_core::reconciler::{ApiFailure, Effect, FailureKind, Input};
 use standby_operator_core::resources::endpoint_slice::Family;

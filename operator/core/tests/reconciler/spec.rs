@@ -1,7 +1,7 @@
 //! Reconciling with an invalid or replaced spec.
 
 use serde_json::{Value, json};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_core::Epoch;
 use standby_operator_core::model::{Action, cluster_facts};
 use standby_operator_core::reconciler::Effect;

@@ -1,7 +1,7 @@
 //! What a follower concludes from its streams, and what a new leader inherits.
 
 use standby_api::reasons::Fault;
-use standby_api::v1alpha1::{StandbyClusterStatus, StandbyView};
+use standby_api::{StandbyClusterStatus, StandbyView};
 use standby_core::detect::Loss;
 use standby_core::{Micros, View};
 use standby_operator_core::model::{LinkState, PrimaryLink, Stream};

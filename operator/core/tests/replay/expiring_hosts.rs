@@ -1,7 +1,7 @@
 //! Karpenter removes hosts that have local volumes.
 
 use serde_json::json;
-use standby_api::v1alpha1::reasons::{EventReason, Phase, StorageReason};
+use standby_api::reasons::{ConditionReason, EventReason, Phase};
 use standby_core::Micros;
 
 use crate::simulation::{Host, Sim};
@@ -231,7 +231,7 @@ fn a_pod_that_karpenter_would_not_wait_for_is_reported_before_any_taint() {
         observation.pod_of(2).skipped_by_drain = true;
         let plan = observation.first_plan(sim.now());
         let (reason, message) = &plan.storage.warnings[0];
-        assert_eq!(*reason, StorageReason::DisruptionTolerated);
+        assert_eq!(*reason, ConditionReason::DisruptionTolerated);
         assert!(
             message.starts_with("db-2 ") && message.contains(advice),
             "{message}"

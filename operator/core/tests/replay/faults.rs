@@ -5,8 +5,8 @@ use std::collections::HashSet;
 
 use proptest::prelude::*;
 
+use standby_api::Durability;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::Durability;
 
 use crate::simulation::Sim;
 

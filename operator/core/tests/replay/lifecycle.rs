@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngSeed, TestRunner};
 
+use standby_api::FailoverMode;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::FailoverMode;
 use standby_core::Micros;
 
 use crate::simulation::{Host, Sim};

@@ -1,7 +1,7 @@
 //! `spec.deletionProtection`: volumes outlive the cluster, and are otherwise managed as usual.
 
+use standby_api::Deletion;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::Deletion;
 
 use crate::simulation::Sim;
 

@@ -1,6 +1,6 @@
 //! Scrubs, and the rebuilds of the volumes in which they find damage.
 
-use standby_api::v1alpha1::FailoverMode;
+use standby_api::FailoverMode;
 
 use crate::simulation::{Host, Sim};
 

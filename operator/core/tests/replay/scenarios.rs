@@ -1,8 +1,8 @@
 //! Lifecycle scenarios, most of them with a transcript in `tests/snapshots/replay`. A changed
 //! transcript means that the operator decides or explains something differently.
 
+use standby_api::Durability;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::Durability;
 use standby_core::Position;
 use standby_operator_core::limits::POD_STUCK_MS;
 

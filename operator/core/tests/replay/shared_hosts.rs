@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use standby_api::v1alpha1::reasons::{EventType, Phase};
+use standby_api::reasons::{EventType, Phase};
 
 use crate::simulation::{Host, Sim};
 
 const STUCK_MS: u64 = 300_000;
-const DAY_MS: u64 = 86_400_000;
+const HOUR_MS: u64 = 3_600_000;
+const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A cluster on one host, with local volumes and with ones that can move.
 fn on_one_host(instances: i32) -> [Sim; 2] {
@@ -45,8 +46,13 @@ fn assert_waits(sim: &Sim, why: &str) {
 /// Checks that a day and a new operator change nothing, and raise no warning.
 #[track_caller]
 fn assert_rests(sim: &mut Sim) {
+    assert_rests_for(sim, DAY_MS);
+}
+
+#[track_caller]
+fn assert_rests_for(sim: &mut Sim, duration_ms: u64) {
     let before = (sim.pod_deletions, sim.pvc_deletions.len());
-    sim.advance(DAY_MS);
+    sim.advance(duration_ms);
     sim.restart_operator();
     sim.settle_with(|sim| {
         let mut events = sim.events.iter();
@@ -136,7 +142,7 @@ fn only_the_first_copy_leaves_outside_the_maintenance_window() {
 }
 
 #[test]
-fn a_host_that_cannot_take_the_pod_is_tried_once() {
+fn a_host_that_cannot_take_the_pod_is_not_tried_again_at_once() {
     // The scheduler counts a full host, so the pod stays pending. It ignores an excluded one.
     let obstacles: [fn(&mut Sim); 2] = [
         |sim| _ = sim.host_memory.insert("host-2".into(), 0),
@@ -153,7 +159,7 @@ fn a_host_that_cannot_take_the_pod_is_tried_once() {
             sim.settle_checked();
             sim.advance(STUCK_MS);
             sim.settle_checked();
-            assert_rests(&mut sim);
+            assert_rests_for(&mut sim, HOUR_MS / 2);
             let pods = sim.pods.iter();
             let replaced = pods.filter(|(name, pod)| before[*name].uid != pod.uid);
             assert_eq!((replaced.count(), hosts_used(&sim)), (1, 1), "{}", sim.text);
@@ -164,9 +170,33 @@ fn a_host_that_cannot_take_the_pod_is_tried_once() {
             sim.settle_checked();
             sim.advance(STUCK_MS);
             sim.settle_checked();
-            assert_rests(&mut sim);
+            assert_rests_for(&mut sim, HOUR_MS / 2);
             assert_eq!(hosts_used(&sim), 2, "{}", sim.text);
         }
+    }
+}
+
+#[test]
+fn a_full_host_is_tried_at_doubling_intervals_until_it_has_room() {
+    for mut sim in on_one_host(3) {
+        sim.host_memory.insert("host-2".into(), 0);
+        add_hosts(&mut sim, 1);
+        let pass_hours = |sim: &mut Sim, hours: u64| {
+            for _ in 0..hours {
+                for step_ms in [STUCK_MS, HOUR_MS - STUCK_MS] {
+                    sim.settle_checked();
+                    sim.advance(step_ms);
+                }
+            }
+        };
+        pass_hours(&mut sim, 12);
+        // An attempt deletes the working pod, and then the pending one.
+        let attempts = sim.pod_deletions / 2;
+        assert!((2..=5).contains(&attempts), "{attempts}\n{}", sim.text);
+        assert_eq!(hosts_used(&sim), 1);
+        sim.host_memory.clear();
+        pass_hours(&mut sim, 14);
+        assert_eq!((hosts_used(&sim), sim.writes.blocked), (2, 0));
     }
 }
 

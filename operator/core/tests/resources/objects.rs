@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::Digest as _;
-use standby_api::v1alpha1::{NodeRole, StandbyCluster};
+use standby_api::{NodeRole, StandbyCluster};
 use standby_core::{ClusterId, NodeId, View};
 use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};

@@ -4,7 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use standby_api::check_change;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::{Action, Event, Exit, PlannedAction, TaskPod};
 use standby_operator_core::reconciler::background::{Batch, CachedObjects, WriteError};

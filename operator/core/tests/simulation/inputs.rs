@@ -2,7 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Durability, StandbyClusterSpec, StandbyClusterStatus};
+use standby_api::{Durability, StandbyClusterSpec, StandbyClusterStatus};
 use standby_core::Micros;
 use standby_operator_core::reconciler::Reconciler;
 

@@ -35,7 +35,7 @@ use std::sync::Arc;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_api::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
 use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Service;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_core::{ClusterId, Micros};
 use standby_operator_core::model::{Event, Moment};
 use standby_operator_core::reconciler::background::{

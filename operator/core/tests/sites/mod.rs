@@ -8,8 +8,8 @@ use std::mem;
 
 use serde_json::{Value, json};
 use standby_api::OrderOutcome;
+use standby_api::reasons::{EventReason, EventType};
 use standby_api::site::SiteStatus;
-use standby_api::v1alpha1::reasons::{EventReason, EventType};
 
 use crate::simulation::{Sim, Write};
 

@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use standby_api::OrderOutcome;
+use standby_api::reasons::EventReason;
 use standby_api::site::{SiteRole, Token};
-use standby_api::v1alpha1::reasons::EventReason;
 use standby_core::ClusterId;
 use standby_operator_core::model::{FeedFailure, FeedReport};
 

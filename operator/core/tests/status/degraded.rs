@@ -1,6 +1,6 @@
 //! Slow nodes, too few standbys, and volumes that fill up or change their class.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
 use standby_operator_core::model::{Container, Observation, SlowNode};
 use standby_operator_core::status::{differs, status};

@@ -1,6 +1,6 @@
 //! The size of a loss that a new operator offers after all volumes were rolled back.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_core::Index;
 use standby_operator_core::model::{LinkState, Observation};
 use standby_operator_core::tracker::Tracker;

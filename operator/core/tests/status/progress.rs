@@ -1,6 +1,6 @@
 //! Which figures keep an outage from being stalled.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_core::{Micros, View};
 use standby_operator_core::model::{Observation, WriteStall};
 use standby_operator_core::tracker::Tracker;

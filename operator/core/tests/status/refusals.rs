@@ -1,6 +1,6 @@
 //! The conditions while the API server refuses an object.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_operator_core::model::Observation;
 use standby_operator_core::tracker::{Impact, Tracker, Writer};
 

@@ -1,7 +1,7 @@
 //! The status, Events and read endpoints while a node resyncs.
 
-use standby_api::v1alpha1::StandbyClusterStatus;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::StandbyClusterStatus;
+use standby_api::reasons::EventReason;
 use standby_core::{Index, Micros};
 use standby_operator_core::model::Observation;
 use standby_operator_core::plan::plan;

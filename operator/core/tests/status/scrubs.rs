@@ -1,7 +1,7 @@
 //! Scrubs, damage, and the evidence that a repair needs.
 
 use standby_api::names::ANNOTATION_SCRUB;
-use standby_api::v1alpha1::{OrderOutcome, StandbyClusterStatus};
+use standby_api::{OrderOutcome, StandbyClusterStatus};
 use standby_operator_core::health::may_read;
 use standby_operator_core::model::{KvHash, Observation, ScrubPass, ScrubReport};
 use standby_operator_core::tracker::Tracker;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{Durability, FailoverMode};
+use standby_api::{Durability, FailoverMode};
 
 use crate::simulation::{Pod, Sim};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kube::ResourceExt;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{OrderOutcome, OrderStatus, StandbyCluster};
+use standby_api::{OrderOutcome, OrderStatus, StandbyCluster};
 use tokio::time::{Instant, sleep};
 
 use super::ApiClient;

@@ -25,8 +25,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use standby_api::backup::COMPONENT_BACKUP;
-use standby_api::names;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::{StandbyCluster, names};
 
 use self::forward::Kubectl;
 use crate::cluster::full_name;

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde_json::{Value, json};
-use standby_api::names;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::{StandbyCluster, names};
 
 use super::{ApiCall, ApiClient};
 use crate::document::{
@@ -17,6 +16,7 @@ use crate::document::{
 };
 use crate::error::{Error, Result};
 use crate::limits;
+use crate::output::yaml;
 use crate::render::Render;
 use crate::report::{Entry, pack, redact, standard_omissions};
 
@@ -143,7 +143,7 @@ impl Collector<'_> {
             self.omit(what, &"the whole object is sensitive");
             return;
         };
-        match serde_yaml::to_string(&redacted) {
+        match yaml(&redacted) {
             Ok(text) => self.add(file, what, text),
             Err(error) => self.omit(what, &error),
         }

@@ -9,7 +9,7 @@ use kube::ResourceExt;
 use kube::api::Api;
 use kube::runtime::WatchStreamExt;
 use kube::runtime::watcher::{self, Event};
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::{ApiCall, ApiClient, CLUSTERS};

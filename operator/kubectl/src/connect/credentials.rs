@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use standby_api::v1alpha1::{Client, Interface, StandbyCluster};
+use standby_api::{Client, Interface, StandbyCluster};
 use standby_diagnosis::client::Login;
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
@@ -109,7 +109,7 @@ pub(crate) async fn login(
                 flag: "--password-file",
                 source,
             })?;
-            Some(password_in(&contents))
+            Some(password_in(&contents, "--password-file")?)
         }
         None => root_password(api, cluster).await?,
     };
@@ -124,14 +124,11 @@ async fn root_password(api: &ApiClient, cluster: &StandbyCluster) -> Result<Opti
     };
     let source = &auth.root_password_secret;
     let secret = api.secret(cluster, &source.name).await?;
-    Ok(Some(password_in(secret.get(&source.key)?)))
+    password_in(secret.get(&source.key)?, "the root password").map(Some)
 }
 
-/// The password in a file. Like the nodes, this ignores a byte order mark and trailing line ends.
-fn password_in(file: &[u8]) -> String {
-    let text = String::from_utf8_lossy(file);
-    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    text.trim_end_matches(['\r', '\n']).to_owned()
+fn password_in(file: &[u8], name: &str) -> Result<String> {
+    standby_core::input::password(file).map_err(|why| Error::Usage(format!("{name} {why}")))
 }
 
 fn is_loopback(name: &str) -> bool {

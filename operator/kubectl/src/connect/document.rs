@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use jiff::Timestamp;
 use serde::Serialize;
-use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_api::{Interface, StandbyCluster};
 
 use super::credentials::{CA, CERTIFICATE, Credentials, KEY, PASSWORD};
 use crate::document::Header;

@@ -8,7 +8,7 @@ use std::pin::pin;
 
 use futures::FutureExt;
 use kube::ResourceExt;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

@@ -8,8 +8,8 @@ use standby_api::migration::{
     ANNOTATION_CUTOVER, CutoverRequest, CutoverStep, EtcdSource, MirrorPhase, MirrorStatus,
 };
 use standby_api::orders::short;
-use standby_api::v1alpha1::reasons::BackupReason;
-use standby_api::v1alpha1::{OrderOutcome, OrderStatus, StandbyCluster};
+use standby_api::reasons::BackupReason;
+use standby_api::{OrderOutcome, OrderStatus, StandbyCluster};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::Cutover;

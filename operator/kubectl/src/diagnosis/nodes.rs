@@ -1,7 +1,7 @@
 //! Reaches a cluster's nodes through port forwards, on a port that they serve in any role.
 
 use serde::de::DeserializeOwned;
-use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_api::{Interface, StandbyCluster};
 use standby_diagnosis::Grouping;
 use standby_diagnosis::client::{self, Login, fetch};
 use standby_diagnosis::endpoint::{Progress, Query, TOP, USAGE};

@@ -2,12 +2,12 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::names;
+use standby_api::migration::MirrorStatus;
 use standby_api::profile::Snippet;
 use standby_api::site::SiteRole;
-use standby_api::v1alpha1::{
-    DataLoss, FailoverStatus, MirrorStatus, NodeStatus, OptionStatus, OrderStatus, ScrubStatus,
-    StandbyClusterStatus,
+use standby_api::{
+    DataLoss, FailoverStatus, NodeStatus, OptionStatus, OrderStatus, ScrubStatus,
+    StandbyClusterStatus, names,
 };
 
 use super::table::{NONE, or_none, pairs, table, yes_no};

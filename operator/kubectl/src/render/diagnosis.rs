@@ -1,7 +1,7 @@
 //! The tables of `usage` and `top`.
 
 use jiff::Timestamp;
-use standby_api::v1alpha1::Interface;
+use standby_api::Interface;
 use standby_diagnosis::top::{Load, Row, Table};
 use standby_diagnosis::usage::{Size, Usage};
 

@@ -1,7 +1,7 @@
 //! Renders the replica groups and the sites in the output of `status`.
 
 use standby_api::site::{FeedSiteStatus, SiteRole, SiteStatus};
-use standby_api::v1alpha1::{GroupNodeStatus, GroupStatus, StandbyClusterStatus};
+use standby_api::{GroupNodeStatus, GroupStatus, StandbyClusterStatus};
 
 use super::table::{NONE, or_none, table, yes_no};
 use crate::cluster::members;

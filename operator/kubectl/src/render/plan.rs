@@ -1,6 +1,6 @@
 //! Renders `plan`.
 
-use standby_api::v1alpha1::{UpgradeState, UpgradeStatus};
+use standby_api::{UpgradeState, UpgradeStatus};
 
 use super::cluster::options;
 use super::pending_requests;

@@ -1,7 +1,7 @@
 //! The text of `rewind`.
 
 use jiff::Timestamp;
-use standby_api::v1alpha1::Interface;
+use standby_api::Interface;
 use standby_rewind::report::Row;
 
 use super::Render;

@@ -1,8 +1,8 @@
 //! The request for a base backup or a verification.
 
 use jiff::Timestamp;
+use standby_api::StandbyCluster;
 use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP};
-use standby_api::v1alpha1::StandbyCluster;
 
 use super::{Change, Goal};
 use crate::cluster::backup_spec;

@@ -1,9 +1,8 @@
 //! The completion criteria of `--wait`, evaluated against the cluster's status.
 
-use standby_api::names;
 use standby_api::orders::short;
 use standby_api::reasons::{ConditionReason, Phase};
-use standby_api::v1alpha1::{OrderOutcome, OrderStatus, StandbyCluster, StandbyClusterStatus};
+use standby_api::{OrderOutcome, OrderStatus, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::{matches_value, members, reason, replica_status, true_condition};
 use crate::document::OutcomeDocument;

@@ -16,9 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
-use standby_api::names;
 use standby_api::site::Token;
-use standby_api::v1alpha1::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus};
+use standby_api::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused, members};
 use crate::error::{Error, Result};

@@ -3,8 +3,7 @@
 
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::names;
-use standby_api::v1alpha1::{OptionStatus, Promotion, StandbyCluster, StandbyClusterStatus};
+use standby_api::{OptionStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
 
 use super::{Approval, Change, DataLossApproval, Goal, active_status, epoch, node_status};
 use crate::cluster::{full_name, group_of, replica_status, true_condition};

@@ -1,8 +1,8 @@
 //! The requests that move the home role between sites, and that discard diverged volumes.
 
 use serde_json::json;
+use standby_api::StandbyCluster;
 use standby_api::site::{self, SiteRole, SiteStatus, Token};
-use standby_api::v1alpha1::StandbyCluster;
 
 use super::promote::{check_approval, check_confirmation};
 use super::{Approval, Change, Goal, active_status, epoch};

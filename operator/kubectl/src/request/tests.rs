@@ -1,7 +1,7 @@
 //! Checks the patch or refusal that each request produces, and when `--wait` completes.
 
 use serde_json::{Value, json};
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 
 use super::*;
 

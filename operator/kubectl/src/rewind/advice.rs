@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::{Interface, StandbyCluster};
+use standby_api::{Interface, StandbyCluster};
 use standby_rewind::etcd::Direction;
 use standby_rewind::{Error as Cause, Report};
 

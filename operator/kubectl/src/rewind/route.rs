@@ -3,7 +3,7 @@
 use std::io;
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_rewind::{Primary, Socket};
 
 use crate::client::ApiClient;

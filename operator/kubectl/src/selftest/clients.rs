@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, PostParams};
 use serde_json::Value;
-use standby_api::{Interface, addresses, v1alpha1};
+use standby_api::{Interface, addresses};
 use standby_diagnosis::selftest::{Request, Target};
 
 use super::agent::Agent;
@@ -135,7 +135,7 @@ pub(super) fn target(scratch: &Scratch<'_>) -> Target {
         port: spec.interface.profile().read_write_port,
         member_ports: Vec::new(),
         is_zeo: spec.interface == Interface::Zeo,
-        credentials: (spec.tls.client != v1alpha1::Client::Disabled).then(|| CREDENTIALS.into()),
+        credentials: (spec.tls.client != standby_api::Client::Disabled).then(|| CREDENTIALS.into()),
         is_relayed: false,
     }
 }

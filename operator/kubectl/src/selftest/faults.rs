@@ -6,8 +6,7 @@ use futures::future::join_all;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use standby_api::addresses::MEMBER_PORTS;
-use standby_api::names;
-use standby_api::v1alpha1::FailoverMode;
+use standby_api::{FailoverMode, names};
 use standby_diagnosis::selftest::{Measurement, ReadBack, Request, Target};
 
 use super::agent::Agent;

@@ -4,7 +4,7 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use kube::{Resource as _, ResourceExt as _};
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Client, StandbyCluster};
+use standby_api::{Client, StandbyCluster};
 use standby_diagnosis::selftest::{LIFETIME, SCRATCH_VARIABLE};
 
 use crate::cli::Selftest;

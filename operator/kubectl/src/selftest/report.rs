@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::json;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 
 use crate::cli::Format;
 use crate::document::Header;

@@ -4,8 +4,7 @@ use std::net::SocketAddr;
 
 use futures::future::join_all;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{Relay, RelayFallback, RelayMode};
-use standby_api::{addresses, names};
+use standby_api::{Relay, RelayFallback, RelayMode, addresses, names};
 use standby_diagnosis::selftest::{Request, Target};
 
 use super::agent::Agent;

@@ -5,8 +5,7 @@ use std::time::Duration;
 use kube::ResourceExt as _;
 use kube::api::{Api, DeleteParams, Preconditions};
 use serde_json::{Value, json};
-use standby_api::names;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 use tokio::time::{Instant, sleep};
 
 use super::manifests::LABEL;

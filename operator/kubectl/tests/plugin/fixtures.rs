@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::{DataLoss, FailoverMode, StandbyCluster};
+use standby_api::{DataLoss, FailoverMode, StandbyCluster};
 
 use crate::operator::Operator;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use kube::ResourceExt;
-use standby_api::v1alpha1::{DataLoss, StandbyCluster};
+use standby_api::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
@@ -125,7 +125,7 @@ impl Operator {
             let facts = NodeFacts {
                 pvc: Some(PvcFacts {
                     uid: format!("pvc-{name}"),
-                    owned: true,
+                    owned: false,
                     topology_known: true,
                     requested_bytes: cluster.desired.storage_bytes,
                     ..PvcFacts::default()

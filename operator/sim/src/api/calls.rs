@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::{ConsentKind, StandbyViewSpec, view::check_change};
+use standby_api::{ConsentKind, StandbyViewSpec, check_change};
 use standby_core::{Micros, View};
 
 use super::{Losses, Pod, Pvc, Target, ViewObject};

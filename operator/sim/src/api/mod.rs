@@ -7,7 +7,7 @@ mod watch;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use standby_api::v1alpha1::{DataLoss, GroupStatus, ReplicaGroup, StandbyCluster, StandbyViewSpec};
+use standby_api::{DataLoss, GroupStatus, ReplicaGroup, StandbyCluster, StandbyViewSpec};
 use standby_core::{Epoch, View};
 use standby_operator_core::model::Container;
 
@@ -124,7 +124,7 @@ pub struct Api {
     /// `status.replicaGroups`, the only part of the status that is stored.
     pub group_status: Vec<GroupStatus>,
     /// The status's commit index.
-    pub committed_status: Option<Box<standby_api::v1alpha1::CommittedStatus>>,
+    pub committed_status: Option<Box<standby_api::CommittedStatus>>,
     pub committed_written_at: crate::time::Time,
     /// The operator has removed its finalizer from the cluster.
     pub released: bool,

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::{GroupStatus, StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_api::{GroupStatus, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::Micros;
 use standby_operator_core::model::{
     ClusterFacts, Moment, NodeReport, PlannedAction, check_record, cluster_facts,
@@ -123,7 +123,7 @@ impl Actor {
         &mut self,
         resource: Rc<StandbyCluster>,
         groups: &[GroupStatus],
-        committed: Option<&standby_api::v1alpha1::CommittedStatus>,
+        committed: Option<&standby_api::CommittedStatus>,
         moment: Moment,
     ) {
         let known = self.resource.as_ref();
@@ -143,12 +143,12 @@ impl Actor {
             name_conflict: &|_| None,
         };
         let mut with_status = (*resource).clone();
-        with_status.status = (!groups.is_empty() || committed.is_some()).then(|| {
-            let mut status = StandbyClusterStatus::default();
-            status.replica_groups = groups.to_vec();
-            status.committed = committed.cloned().map(Box::new);
-            status
-        });
+        with_status.status =
+            (!groups.is_empty() || committed.is_some()).then(|| StandbyClusterStatus {
+                replica_groups: groups.to_vec(),
+                committed: committed.cloned().map(Box::new),
+                ..Default::default()
+            });
         self.reconciler
             .load_spec(&with_status, None, &context, moment);
         (self.resource, self.spec) = (Some(resource), None);

@@ -12,7 +12,7 @@ mod stream;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use standby_api::v1alpha1::{StandbyCluster, StandbyViewSpec};
+use standby_api::{StandbyCluster, StandbyViewSpec};
 use standby_core::Micros;
 use standby_operator_core::election::Election;
 use standby_operator_core::reconciler::ApiTimeout;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use serde_json::json;
-use standby_api::v1alpha1::reasons::EventReason;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::reasons::EventReason;
+use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::Micros;
 use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
 use standby_operator_core::plan::Plan;

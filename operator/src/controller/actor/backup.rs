@@ -1,8 +1,7 @@
 //! Observes the backup pods, keeps the sessions with archiver and mirror, and performs their batches.
 
 use kube::ResourceExt;
-use standby_api::names;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::{StandbyCluster, names};
 use standby_control::{CONTROL_PORT, FEED_PORT, v1};
 use standby_core::Micros;
 use standby_operator_core::backup::{ArchiverConfig, TaskAction};

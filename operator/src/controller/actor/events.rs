@@ -4,7 +4,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use kube::core::Status;
 use kube::runtime::events::{self, Recorder};
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, EventType};
+use standby_api::reasons::{EventReason, EventType};
 use standby_operator_core::model::Event;
 use standby_operator_core::reconciler::{ApiFailure, FailureKind};
 use tracing::{Instrument, error, info, warn};

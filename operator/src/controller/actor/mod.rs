@@ -18,7 +18,7 @@ mod work;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
 use standby_operator_core::reconciler::background::BatchDone;
 use standby_operator_core::reconciler::limits::{RETRY_MAX_MS, RETRY_MIN_MS};

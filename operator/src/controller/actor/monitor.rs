@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_core::{Micros, View};
 use standby_operator_core::model::{NodeFacts, cluster_facts};
 use standby_operator_core::reconciler::{Monitoring, Reconciler, Step, monitored_nodes};

@@ -3,8 +3,8 @@
 //! A status normally ends its batch, so that it describes objects that exist. But after the loss of a
 //! zone, and under a new leader, the batches of all clusters can take minutes.
 
+use standby_api::StandbyClusterStatus;
 use standby_api::names::{CONDITION_READY, CONDITION_SAFE};
-use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::{Backoff, Micros};
 use tokio_util::sync::CancellationToken;
 

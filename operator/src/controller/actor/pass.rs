@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kube::ResourceExt;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterSpec};
+use standby_api::{StandbyCluster, StandbyClusterSpec};
 use standby_core::detect::Thresholds;
 use standby_operator_core::model::{NodeFacts, Observation, cluster_facts};
 use standby_operator_core::reconciler::{

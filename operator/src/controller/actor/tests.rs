@@ -4,9 +4,8 @@ use http::Method;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
-use standby_api::ServerSecret;
 use standby_api::names::ANNOTATION_PAUSED;
-use standby_api::v1alpha1::{StandbyCluster, StandbyViewSpec};
+use standby_api::{ServerSecret, StandbyCluster, StandbyViewSpec};
 use standby_core::{ClusterId, Epoch, NodeId, View};
 use standby_operator_core::resources::pki::Authority;
 use tokio::task::JoinHandle;
@@ -101,7 +100,9 @@ async fn expired_certificate_of_the_user_reaches_the_status_and_the_metrics_even
         let (context, _) = storing_context(&[(&format!("secrets/{name}"), secret)]);
         context.metrics.per_cluster.track(&key());
         let mut resource = resource();
-        resource.spec.tls.server_secret = Some(ServerSecret::new("server"));
+        resource.spec.tls.server_secret = Some(ServerSecret {
+            name: "server".into(),
+        });
         let paused = (ANNOTATION_PAUSED.to_owned(), is_paused.to_string());
         resource.metadata.annotations = Some([paused].into());
 

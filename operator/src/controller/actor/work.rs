@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
 use standby_operator_core::reconciler::background::{Digest, Slices};
 use standby_operator_core::resources::expiry::{Expiry, Supplied};

@@ -5,7 +5,7 @@ use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams};
 use standby_api::names;
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::Event;
 use standby_operator_core::resources::backup::{self, Task, TaskObjects};

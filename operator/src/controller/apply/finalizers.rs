@@ -5,8 +5,7 @@ use k8s_openapi::api::core::v1::Namespace;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams};
 use kube::{Resource, ResourceExt};
 use serde_json::json;
-use standby_api::names;
-use standby_api::v1alpha1::{StandbyCluster, StandbyView};
+use standby_api::{StandbyCluster, StandbyView, names};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 

@@ -2,8 +2,7 @@
 
 use kube::api::{Api, Patch, PatchParams};
 use serde_json::{Value, json};
-use standby_api::names;
-use standby_api::v1alpha1::{StandbyCluster, StandbyClusterStatus};
+use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use crate::context::Context;
 use crate::k8s::call::{ApiError, CallPolicy, MANAGER, call_api};

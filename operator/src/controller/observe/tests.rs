@@ -5,7 +5,7 @@ use standby_operator_core::resources::pod::tolerates;
 
 use std::sync::Arc;
 
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
 use super::*;

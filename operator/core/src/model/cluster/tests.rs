@@ -1,5 +1,5 @@
 use serde_json::json;
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 
 use super::*;
 use crate::spec::validate::{Settings, validate};

@@ -1,7 +1,7 @@
 //! The pods and PVCs of a group that never takes over. Nothing is deleted merely because the group
 //! is unreachable, and no volume while it might be the last copy.
 
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason};
 use standby_core::Micros;
 
 use super::GroupPlan;

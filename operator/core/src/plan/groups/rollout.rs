@@ -1,7 +1,7 @@
 //! Rolling updates within a group that never takes over. Each group rolls independently of the
 //! cluster and of the other groups, one pod at a time.
 
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason};
 
 use super::GroupPlan;
 use crate::limits;

@@ -1,7 +1,7 @@
 //! Starts and completes the batches of all lanes.
 
+use standby_api::StandbyClusterStatus;
 use standby_api::reasons::Phase;
-use standby_api::v1alpha1::StandbyClusterStatus;
 use standby_core::Micros;
 
 use super::backup::BackupsDone;

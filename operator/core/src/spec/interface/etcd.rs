@@ -3,10 +3,9 @@
 
 use std::ops::RangeInclusive;
 
-use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::v1alpha1::{EtcdOptions, StandbyClusterSpec};
+use standby_api::{EtcdOptions, StandbyClusterSpec};
 
 use super::InterfaceOptions;
 use crate::spec::invalid::{Invalid, check_range, or_error};
@@ -105,7 +104,7 @@ fn tenant_quota(
     retention_ms: Option<u64>,
     errors: &mut Vec<Invalid>,
 ) -> Option<u64> {
-    let given = spec.etcd_tenant_quota.as_ref()?;
+    let given = spec.etcd.tenant_quota.as_ref()?;
     let field = "spec.etcd.tenantQuota";
     if spec.etcd.auth.is_none() || retention_ms.is_none_or(|ms| ms == 0) {
         let problem = "needs etcd.auth, which tells tenants apart, and an etcd.autoCompactionRetention above 0s, \
@@ -158,7 +157,7 @@ fn compaction(etcd: &EtcdOptions, errors: &mut Vec<Invalid>) -> (Option<u64>, Op
 }
 
 fn retention_ms(text: &str) -> Option<u64> {
-    let duration: SignedDuration = text.parse().ok()?;
+    let duration = standby_core::input::duration(text).ok()?;
     let millis = i64::try_from(duration.as_millis()).ok()?;
     (duration.is_zero() || RETENTION_MS.contains(&millis)).then_some(millis.unsigned_abs())
 }

@@ -1,7 +1,7 @@
 //! When the pods and volumes of a group are created, replaced and deleted.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason};
 use standby_core::Micros;
 use standby_operator_core::model::{
     Container, FeedFailure, GroupFacts, GroupName, HostFacts, Observation, Stream,

@@ -5,7 +5,7 @@ mod lifecycle;
 mod service;
 
 use jiff::Timestamp;
-use standby_api::v1alpha1::StandbyClusterStatus;
+use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
 use standby_operator_core::model::{Moment, Observation, Stream};
 use standby_operator_core::plan::{Plan, plan};

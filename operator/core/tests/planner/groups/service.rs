@@ -1,7 +1,7 @@
 //! Which members are in the group's Service, and what the status says about their lag.
 
 use standby_api::names;
-use standby_api::v1alpha1::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason};
 use standby_core::detect::Loss;
 use standby_core::{Index, Micros};
 use standby_operator_core::model::{FeedFailure, FeedState, HostFacts, Observation, Stream};

@@ -21,22 +21,23 @@ impl TaskReport for MirrorReport {
 
 fn convert(report: v1::MirrorReport, at: Micros) -> MirrorReport {
     let known = |number: i64| (number > 0).then_some(number);
-    let mut status = MirrorStatus::default();
-    status.phase = match report.phase() {
-        v1::MirrorPhase::Starting => MirrorPhase::Starting,
-        v1::MirrorPhase::Following => MirrorPhase::Following,
-        v1::MirrorPhase::Freezing => MirrorPhase::Freezing,
-        v1::MirrorPhase::Frozen => MirrorPhase::Frozen,
-        v1::MirrorPhase::Thawing => MirrorPhase::Thawing,
-        v1::MirrorPhase::Finished => MirrorPhase::Finished,
+    let status = MirrorStatus {
+        phase: match report.phase() {
+            v1::MirrorPhase::Starting => MirrorPhase::Starting,
+            v1::MirrorPhase::Following => MirrorPhase::Following,
+            v1::MirrorPhase::Freezing => MirrorPhase::Freezing,
+            v1::MirrorPhase::Frozen => MirrorPhase::Frozen,
+            v1::MirrorPhase::Thawing => MirrorPhase::Thawing,
+            v1::MirrorPhase::Finished => MirrorPhase::Finished,
+        },
+        source_version: non_empty(report.source_version),
+        source_revision: known(report.source_revision),
+        revision: known(report.target_revision),
+        lag_ms: report.lag_ms.try_into().ok(),
+        pause_ms: (report.answer.as_ref())
+            .and_then(|answer| known(answer.pause_ms.try_into().ok()?)),
+        thaw_command: non_empty(report.thaw_command),
     };
-    status.source_version = non_empty(report.source_version);
-    status.source_revision = known(report.source_revision);
-    status.revision = known(report.target_revision);
-    status.lag_ms = report.lag_ms.try_into().ok();
-    status.pause_ms =
-        (report.answer.as_ref()).and_then(|answer| known(answer.pause_ms.try_into().ok()?));
-    status.thaw_command = non_empty(report.thaw_command);
     MirrorReport {
         at,
         status,

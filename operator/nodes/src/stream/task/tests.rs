@@ -67,7 +67,7 @@ async fn every_session_starts_with_the_configuration_and_ends_when_the_archiver_
 
 #[test]
 fn shared_names_equal_those_of_the_node() {
-    use standby_api::v1alpha1::reasons::BackupReason;
+    use standby_api::reasons::BackupReason;
     use standby_control::{archive as node, mirror};
 
     assert_eq!(standby_operator_core::resources::backup::SITE, node::SITE);

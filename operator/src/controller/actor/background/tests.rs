@@ -1,8 +1,10 @@
 use super::*;
 
 fn resource(version: &str, primary: &str) -> StandbyCluster {
-    let mut status = StandbyClusterStatus::default();
-    status.primary = Some(primary.to_owned());
+    let status = StandbyClusterStatus {
+        primary: Some(primary.to_owned()),
+        ..Default::default()
+    };
     let object = json!({
         "metadata": {"name": "db", "resourceVersion": version},
         "spec": {"storage": {"size": "1Gi"}},

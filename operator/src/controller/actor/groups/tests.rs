@@ -1,6 +1,6 @@
 use http::Method;
 use serde_json::json;
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_operator_core::model::{NodeFacts, PvcFacts, cluster_facts};
 use standby_operator_core::plan::plan;
 use standby_operator_core::reconciler::{Round, SpecContext};

@@ -1,10 +1,11 @@
 use super::*;
 
 fn status(epoch: i64, generation: i64) -> StandbyClusterStatus {
-    let mut status = StandbyClusterStatus::default();
-    status.epoch = Some(epoch);
-    status.observed_generation = Some(generation);
-    status
+    StandbyClusterStatus {
+        epoch: Some(epoch),
+        observed_generation: Some(generation),
+        ..Default::default()
+    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
 use serde_json::{Value, json};
-use standby_api::v1alpha1::StandbyCluster;
+use standby_api::StandbyCluster;
 use standby_operator_core::model::{NodeFacts, PodFacts, cluster_facts};
 use standby_operator_core::plan::plan;
 use standby_operator_core::reconciler::{Round, SpecContext};

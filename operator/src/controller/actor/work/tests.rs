@@ -6,7 +6,7 @@ use http::Method;
 use k8s_openapi::api::core::v1::Secret;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use standby_api::v1alpha1::reasons::EventReason;
+use standby_api::reasons::EventReason;
 use standby_operator_core::model::Replacement;
 use standby_operator_core::spec::last_healthy::Revision;
 

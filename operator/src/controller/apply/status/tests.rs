@@ -1,5 +1,4 @@
-use standby_api::NodeRole;
-use standby_api::v1alpha1::NodeStatus;
+use standby_api::{NodeRole, NodeStatus};
 
 use super::*;
 use crate::k8s::call::BACKGROUND;
@@ -20,8 +19,10 @@ async fn write_to(undeclared: fn(&str) -> Option<&'static str>) -> Result<Receip
         sent["metadata"]["resourceVersion"] = "7".into();
         Some((200, sent))
     });
-    let mut status = StandbyClusterStatus::default();
-    status.committed = Some(Box::default());
+    let mut status = StandbyClusterStatus {
+        committed: Some(Box::default()),
+        ..Default::default()
+    };
     for name in ["db-1", "db-2"] {
         let mut row = NodeStatus::new(name, NodeRole::Replica);
         row.has_holes = true;

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 /// Background verification of every copy. Changing it restarts no pod.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Scrub {
     /// Whether nodes verify their data regularly. Requested scrubs and rebuilds run either way.
     #[serde(default = "enabled_default")]
@@ -59,7 +58,6 @@ fn bytes_per_second_default() -> Quantity {
 /// What the scrubs of one node have found.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ScrubStatus {
     /// Name of the pod.
     #[schemars(length(max = 63))]

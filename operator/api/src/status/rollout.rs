@@ -1,10 +1,5 @@
 //! `status.rollout`: the state of rolling updates and upgrades.
 
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -13,7 +8,6 @@ use serde_json::Value;
 /// What a rolling update falls back to, and the progress of an upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RolloutStatus {
     /// The last pod spec on which a node became healthy, for the cluster and for each replica group.
     /// Every new pod but the one under trial is built from it.
@@ -32,7 +26,6 @@ pub struct RolloutStatus {
 /// A pod spec on which a node became healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct HealthyPodSpec {
     /// The replica group. Unset for the cluster's own nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -59,7 +52,6 @@ pub struct HealthyPodSpec {
 /// A cluster's progress toward the operator's node image.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct UpgradeStatus {
     /// The operator's node image.
     pub image: String,
@@ -86,7 +78,7 @@ impl UpgradeStatus {
 
 string_enum! {
     /// The values of `status.rollout.upgrade.state`.
-    extensible UpgradeState {
+    UpgradeState {
         /// The cluster keeps its image until it gets a slot.
         Waiting = "Waiting",
         /// The cluster cannot be updated now, and delays no other.

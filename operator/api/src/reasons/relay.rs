@@ -2,7 +2,7 @@
 
 string_enum! {
     /// The `reason` of the `RelayReady` condition, unless an object was refused.
-    extensible RelayReason {
+    RelayReason {
         /// Every selected host runs a ready, current relay.
         Running = "Running",
         /// Every selected host runs a ready relay, and some are being replaced.

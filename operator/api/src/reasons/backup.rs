@@ -3,7 +3,7 @@
 string_enum! {
     /// The state of backups or of a restore. Those from `InvalidConfiguration` to `CutoverAborted`
     /// are causes that `standby-node` reports.
-    extensible BackupReason {
+    BackupReason {
         /// `BackedUp`: committed writes reach the archive in time.
         Archiving = "Archiving",
         /// `BackedUp`, with status `Unknown`: the cluster is hibernated or a replica cluster.

@@ -8,27 +8,21 @@
 //! It also continues from `rollout`, `backup`, `mirror`, `restoredFrom`, `restoreFallback` and their
 //! requests in `orders`.
 
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::rollout::RolloutStatus;
-use super::scrub::ScrubStatus;
+use super::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, OrderStatus};
 use crate::backup::{BackupStatus, RestoreFallback};
 use crate::group::GroupStatus;
 use crate::migration::MirrorStatus;
+use crate::scrub::ScrubStatus;
 use crate::site::SiteStatus;
-use crate::status::{DataLoss, FailoverStatus, NextStep, NodeRole, OptionStatus, OrderStatus};
 
 /// The observed state of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct StandbyClusterStatus {
     /// The conditions Ready, Available, Safe, Reconciling, Stalled, GroupsInSync, Replicating,
     /// SitesConnected, BackedUp, Restored, RelayReady, ServiceRefused, Importing, StorageWarning,
@@ -151,7 +145,6 @@ pub struct StandbyClusterStatus {
 /// A lower bound of the commit index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct CommittedStatus {
     /// The UID of this resource. A status that was copied from another resource does not count.
     #[schemars(length(max = 64))]
@@ -171,7 +164,6 @@ pub struct CommittedStatus {
 /// The state of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct NodeStatus {
     /// Name of the pod.
     #[schemars(length(max = 63))]

@@ -12,7 +12,7 @@ string_enum! {
 
 string_enum! {
     /// The `reason` of an Event.
-    extensible EventReason {
+    EventReason {
         /// The first primary was chosen.
         FirstView = "FirstView",
         /// A node became the synchronous standby.

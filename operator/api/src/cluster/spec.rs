@@ -7,35 +7,25 @@
 //! of a formatted number, so such a message would exceed the cost limit.
 
 #![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
-#![allow(
     clippy::duplicated_attributes,
     reason = "printer columns of the same type are not duplicates"
-)]
-#![allow(
-    dead_code,
-    reason = "`KubeSchema` copies the spec, and with `remote` nothing reads the copies"
 )]
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
-use schemars::{JsonSchema as _, Schema, SchemaGenerator};
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use super::scrub::Scrub;
-use super::status::StandbyClusterStatus;
-use crate::backup::{Backup, Bootstrap};
-use crate::cluster::{
-    Deletion, Detection, Durability, EtcdOptions, FailoverLimit, FailoverMode, ImagePullPolicy,
-    Interface, Maintenance, MaintenanceWindow, NetworkPolicyOptions, PodMetadata, Preference,
-    Reads, Relay, Resources, ServiceOptions, Tls,
+use super::{
+    Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance,
+    NetworkPolicyOptions, PodMetadata, Reads, Relay, Resources, ServiceOptions, Tls,
 };
+use crate::backup::{Backup, Bootstrap};
 use crate::group::ReplicaGroup;
 use crate::placement::Placement;
+use crate::scrub::Scrub;
 use crate::site::{Feed, ReplicaOf};
+use crate::status::StandbyClusterStatus;
 use crate::zeo::ZeoOptions;
 
 /// A replicated storage cluster: one primary, a synchronous standby that has every acknowledged
@@ -103,8 +93,7 @@ use crate::zeo::ZeoOptions;
          self.metadata.name + '\": Services are named after it'".into()
     ))
 )]
-// With `remote`, the derives yield inherent functions. The trait impls at the end of this file call them.
-#[serde(rename_all = "camelCase", remote = "Self")]
+#[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.instances != 1 || self.durability == 'Available'").field_path(".instances").message(
         "instances: 1 needs durability: Available, was Strict: a single copy has no synchronous standby, so it could never acknowledge a write"
@@ -136,11 +125,10 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30").field_path(".replicaGroups").message(
         "a cluster has at most 30 nodes: instances plus the instances of all groups"
     ),
-    validation = Rule::new(&exposed_services_list_sources()).field_path(".services").message(
-        "clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom (such as [{cidr: 10.1.0.0/16}]) with an enabled policy, or the Service's loadBalancerSourceRanges"
+    validation = Rule::new(&exposed_services_list_sources()).optional_old_self(true).field_path(".services").message(
+        "clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom, such as [{cidr: 10.1.0.0/16}], or without a policy the Service's loadBalancerSourceRanges"
     )
 )]
-#[non_exhaustive]
 pub struct StandbyClusterSpec {
     /// The client protocol. Etcd: etcd v3. Zeo: ZEO 5, for ZODB applications. Immutable.
     #[serde(default)]
@@ -171,11 +159,7 @@ pub struct StandbyClusterSpec {
     pub failover: Failover,
     /// When planned disruptions may happen.
     #[serde(default)]
-    #[schemars(with = "MaintenanceSchema")]
     pub maintenance: Maintenance,
-    /// `maintenance.wave`: the order in which clusters take a new node image, lowest first.
-    #[serde(skip)]
-    pub maintenance_wave: Option<i32>,
     /// Stops all pods and keeps the volumes and the recorded view.
     #[serde(default)]
     pub hibernated: bool,
@@ -262,11 +246,7 @@ pub struct StandbyClusterSpec {
     pub pod_template: Option<Value>,
     /// Settings of the etcd interface.
     #[serde(default)]
-    #[schemars(schema_with = "etcd_schema")]
     pub etcd: EtcdOptions,
-    /// `etcd.tenantQuota`: what each user without the root role may store.
-    #[serde(skip)]
-    pub etcd_tenant_quota: Option<String>,
     /// Settings of the ZEO interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zeo: Option<ZeoOptions>,
@@ -293,7 +273,6 @@ impl StandbyClusterSpec {
             reads: Reads::default(),
             failover: Failover::default(),
             maintenance: Maintenance::default(),
-            maintenance_wave: None,
             hibernated: false,
             deletion_protection: false,
             format_level: None,
@@ -316,7 +295,6 @@ impl StandbyClusterSpec {
             pod_metadata: PodMetadata::default(),
             pod_template: None,
             etcd: EtcdOptions::default(),
-            etcd_tenant_quota: None,
             zeo: None,
         }
     }
@@ -330,7 +308,6 @@ impl StandbyClusterSpec {
         "'maxSize must be at least size (' + self.size + ')'".into()
     ))
 )]
-#[non_exhaustive]
 pub struct Storage {
     /// Size of each volume, such as 10Gi; at least 1Gi. Volumes are expanded if the storage class
     /// allows it, and never shrunk.
@@ -377,51 +354,6 @@ impl Storage {
     }
 }
 
-/// Failover policy and failure detection.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
-#[non_exhaustive]
-pub struct Failover {
-    /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
-    /// failure and waits for the standby.dev/promote annotation.
-    #[serde(default)]
-    pub mode: FailoverMode,
-    /// Failure detection thresholds.
-    #[serde(default)]
-    pub detection: Detection,
-    /// How long a host may be unreachable before its pod is recreated on another host, in
-    /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
-    /// if the host's Node object is gone and other nodes are in sync.
-    #[serde(default = "replace_after_ms_default")]
-    #[schemars(range(min = 1_000, max = 86_400_000))]
-    pub replace_after_ms: i64,
-    /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
-    /// is switched back during a maintenance window.
-    #[serde(default)]
-    pub preference: Preference,
-    /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
-    /// gone is always failed over.
-    #[serde(default)]
-    pub limit: FailoverLimit,
-    /// Moves the role of a standby or primary that is much slower than another node. In Manual mode
-    /// the primary is never moved. Slow nodes are reported either way.
-    #[serde(default = "replace_slow_nodes_default")]
-    pub replace_slow_nodes: bool,
-}
-
-impl Default for Failover {
-    fn default() -> Self {
-        Self {
-            mode: FailoverMode::default(),
-            detection: Detection::default(),
-            replace_after_ms: replace_after_ms_default(),
-            preference: Preference::default(),
-            limit: FailoverLimit::default(),
-            replace_slow_nodes: replace_slow_nodes_default(),
-        }
-    }
-}
-
 /// There is no CPU limit, because a throttled node delays every write. The request lets three nodes
 /// and a relay fit a host with two CPUs.
 fn resources_default() -> Resources {
@@ -433,22 +365,31 @@ fn resources_default() -> Resources {
 }
 
 /// The CEL rule that no Service offers the data to everyone outside Kubernetes without credentials.
+///
+/// A cluster that already broke it may still be written, or its status would freeze on Kubernetes
+/// before 1.33. Its `NetworkPolicy` keeps outsiders from it.
 fn exposed_services_list_sources() -> String {
-    let is_restricted = |service: &str| {
+    let holds_for = |spec: &str| {
+        // Behind a load balancer, a policy sees the address of any host, so the ranges cannot serve as
+        // its sources.
+        let is_restricted = |service: &str| {
+            format!(
+                "(!has({service}) || {service}.type == 'ClusterIP' || (!{spec}.networkPolicy.enabled && \
+                 has({service}.loadBalancerSourceRanges) && {service}.loadBalancerSourceRanges.size() > 0))"
+            )
+        };
+        let own = ["readWrite", "readOnly", "read", "highAvailability"]
+            .map(|name| is_restricted(&format!("{spec}.services.{name}")))
+            .join(" && ");
+        let of_group = is_restricted("g.service");
         format!(
-            "(!has({service}) || {service}.type == 'ClusterIP' || \
-             (has({service}.loadBalancerSourceRanges) && {service}.loadBalancerSourceRanges.size() > 0))"
+            "{spec}.tls.client == 'Mutual' || (has({spec}.etcd) && has({spec}.etcd.auth)) || \
+             ({spec}.networkPolicy.enabled && has({spec}.networkPolicy.clientsFrom) && {spec}.networkPolicy.clientsFrom.size() > 0) || \
+             ({own} && (!has({spec}.replicaGroups) || {spec}.replicaGroups.all(g, {of_group})))"
         )
     };
-    let own = ["readWrite", "readOnly", "read", "highAvailability"]
-        .map(|name| is_restricted(&format!("self.services.{name}")))
-        .join(" && ");
-    let of_group = is_restricted("g.service");
-    format!(
-        "self.tls.client == 'Mutual' || (has(self.etcd) && has(self.etcd.auth)) || \
-         (self.networkPolicy.enabled && has(self.networkPolicy.clientsFrom) && self.networkPolicy.clientsFrom.size() > 0) || \
-         ({own} && (!has(self.replicaGroups) || self.replicaGroups.all(g, {of_group})))"
-    )
+    let (new, old) = (holds_for("self"), holds_for("oldSelf.value()"));
+    format!("{new} || (oldSelf.hasValue() && !({old}))")
 }
 
 fn instances_default() -> i32 {
@@ -457,83 +398,4 @@ fn instances_default() -> i32 {
 
 fn synchronous_standbys_default() -> i32 {
     1
-}
-
-fn replace_slow_nodes_default() -> bool {
-    true
-}
-
-fn replace_after_ms_default() -> i64 {
-    60_000
-}
-
-// The released structs `Maintenance` and `EtcdOptions` are exhaustive and cannot gain fields, so in Rust
-// their newer fields belong to `StandbyClusterSpec`. These schemas and the two impls below move them to
-// their places in the CRD and in JSON.
-
-fn etcd_schema(generator: &mut SchemaGenerator) -> Schema {
-    let mut schema = EtcdOptions::json_schema(generator);
-    let object = schema.ensure_object();
-    object["properties"]["tenantQuota"] = json!({
-        "description": "What each user without the root role may store, with its history, such as 400Mi. From 1Mi \
-                        to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.",
-        "type": "string",
-        "minLength": 1,
-        "maxLength": 32,
-        "x-kubernetes-validations": [{
-            "rule": "isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0",
-            "messageExpression": "'tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was \"' + self + '\"'",
-        }],
-    });
-    if let Value::Array(rules) = &mut object["x-kubernetes-validations"] {
-        rules.push(json!({
-            "rule": "!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))",
-            "fieldPath": ".tenantQuota",
-            "message": "tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete",
-        }));
-    }
-    schema
-}
-
-/// When planned disruptions may happen: rolling updates, and switchovers to the preferred location.
-#[derive(Deserialize, Serialize, KubeSchema)]
-struct MaintenanceSchema {
-    /// Maintenance windows. If empty, maintenance may happen at any time.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
-    windows: Vec<MaintenanceWindow>,
-    /// The order in which clusters take a new node image from the operator, lowest first. Defaults
-    /// to 0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(range(min = 0, max = 1_000))]
-    wave: Option<i32>,
-}
-
-impl Serialize for StandbyClusterSpec {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.maintenance_wave.is_none() && self.etcd_tenant_quota.is_none() {
-            return Self::serialize(self, serializer);
-        }
-        let value = Self::serialize(self, serde_json::value::Serializer);
-        let mut value = value.map_err(ser::Error::custom)?;
-        if let Some(wave) = self.maintenance_wave {
-            value["maintenance"]["wave"] = wave.into();
-        }
-        if let Some(quota) = &self.etcd_tenant_quota {
-            value["etcd"]["tenantQuota"] = quota.as_str().into();
-        }
-        value.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for StandbyClusterSpec {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let value = Value::deserialize(deserializer)?;
-        let wave = Option::deserialize(&value["maintenance"]["wave"]);
-        let tenant_quota = Option::deserialize(&value["etcd"]["tenantQuota"]);
-        let mut spec = Self::deserialize(value).map_err(de::Error::custom)?;
-        spec.maintenance_wave = wave.map_err(de::Error::custom)?;
-        spec.etcd_tenant_quota = tenant_quota.map_err(de::Error::custom)?;
-        Ok(spec)
-    }
 }
