@@ -1,7 +1,7 @@
 //! Checks the patch or refusal that each request produces, and when `--wait` completes.
 
 use serde_json::{Value, json};
-use standby_api::StandbyCluster;
+use standby_api::{OrderOutcome, StandbyCluster};
 
 use super::*;
 
@@ -516,7 +516,7 @@ fn restart_finishes_when_the_new_pods_are_healthy() {
     assert!(matches!(healthy(false), Progress::Pending(_)));
     match healthy(true) {
         Progress::Finished(finished) => {
-            assert_eq!(finished.outcome, standby_api::OrderOutcome::Done);
+            assert_eq!(finished.outcome, OrderOutcome::Done);
         }
         Progress::Pending(last) => panic!("still pending: {last}"),
     }
