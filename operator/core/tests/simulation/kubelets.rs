@@ -103,7 +103,8 @@ impl Sim {
         };
         let mut result = Err("node(s) had untolerated taint or volume node affinity conflict");
         let fewest = hosts.first().map(|host| self.pods_on(host));
-        let prefers = pod.may_share_host || self.spec().spread.hosts == SpreadPolicy::Preferred;
+        let policy = self.resource.spec.placement.spread.hosts;
+        let prefers = pod.may_share_host || policy == SpreadPolicy::Preferred;
         for host in hosts {
             let spread = if prefers || Some(self.pods_on(&host)) == fewest {
                 Ok(())
