@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
-use jiff::SignedDuration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_control::SERVICE_DELAY_MAX_MS;
 use standby_core::Micros;
@@ -110,11 +109,8 @@ fn quantity(text: &str) -> Result<Quantity, &'static str> {
 }
 
 fn duration(text: &str) -> Result<Micros, &'static str> {
-    let duration = text.parse::<SignedDuration>().ok();
-    let micros = duration.and_then(|duration| u64::try_from(duration.as_micros()).ok());
-    micros
-        .map(Micros)
-        .ok_or("must be a duration that is not negative, such as 0s, 5m or 1h")
+    let micros = standby_core::input::duration(text)?.as_micros();
+    Ok(Micros(u64::try_from(micros).unwrap_or(u64::MAX)))
 }
 
 fn domain(text: &str) -> Result<String, &'static str> {

@@ -63,11 +63,11 @@ pub struct Backup {
         "'archiveInterval must be a duration in h, m or s, such as 10s, was \"' + self + '\"'".into()
     )))]
     pub archive_interval: String,
-    /// How far back a restore can go, such as 720h for 30 days. At least 1h.
+    /// How far back a restore can go, such as 30d. At least 1h.
     #[serde(default = "retention_default")]
     #[schemars(length(min = 1, max = 32))]
-    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(h|m|s))+$')").message(Message::Expression(
-        "'retention must be a duration in h, m or s, such as 720h for 30 days, was \"' + self + '\"'".into()
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(d|h|m|s))+$')").message(Message::Expression(
+        "'retention must be a duration in d, h, m or s, such as 30d, was \"' + self + '\"'".into()
     )))]
     pub retention: String,
     /// When backups are verified by restoring them to a temporary volume.

@@ -20,8 +20,8 @@ pub struct Scrub {
     /// How often each node verifies its data. Between 1m and 8760h.
     #[serde(default = "interval_default")]
     #[schemars(length(min = 1, max = 32))]
-    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(h|m|s))+$')").message(Message::Expression(
-        "'interval must be a duration in h, m or s, such as 168h for a week, was \"' + self + '\"'".into()
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(d|h|m|s))+$')").message(Message::Expression(
+        "'interval must be a duration in d, h, m or s, such as 7d, was \"' + self + '\"'".into()
     )))]
     pub interval: String,
     /// How fast each node reads while it verifies; at least 64Ki.

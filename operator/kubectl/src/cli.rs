@@ -11,6 +11,8 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use jiff::Timestamp;
+use standby_core::input;
 use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptions};
 
 pub use self::backup::{Backup, Backups, Restore};
@@ -433,14 +435,15 @@ pub struct Report {
 
 /// Parses a duration such as `90s` or `5m`.
 fn duration(text: &str) -> Result<Duration, String> {
-    let span: jiff::SignedDuration = text
-        .parse()
-        .map_err(|_| format!("must be a duration such as 90s or 5m, was {text:?}"))?;
-    let time = Duration::try_from(span).map_err(|_| format!("must not be negative, was {text}"))?;
+    let time = input::duration(text)?;
     if time > limits::ms(limits::WAIT_MAX_MS) {
         return Err(format!("must be at most 24h, was {text}"));
     }
     Ok(time)
+}
+
+fn time(text: &str) -> Result<Timestamp, &'static str> {
+    input::time(text, Timestamp::now())
 }
 
 #[cfg(test)]

@@ -165,12 +165,6 @@ impl From<serde_json::Error> for Error {
     }
 }
 
-impl From<serde_yaml::Error> for Error {
-    fn from(error: serde_yaml::Error) -> Self {
-        Self::Document(error.to_string())
-    }
-}
-
 impl Error {
     /// The exit code: see [`crate::cli::EXIT_CODES`].
     #[must_use]

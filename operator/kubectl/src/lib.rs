@@ -82,7 +82,7 @@ fn print_error(error: &Error, format: Format) {
         Format::Json => serde_json::to_string_pretty(&ErrorDocument::new(error))
             .map_or_else(|_| error.to_string(), |text| text + "\n"),
         Format::Yaml => {
-            serde_yaml::to_string(&ErrorDocument::new(error)).unwrap_or_else(|_| error.to_string())
+            output::yaml(&ErrorDocument::new(error)).unwrap_or_else(|_| error.to_string())
         }
     };
     let _ = std::io::stderr().write_all(text.as_bytes());

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::Format;
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::render::Render;
 use crate::text::one_line;
 
@@ -61,7 +61,7 @@ impl<W: Write> Output<W> {
         let text = match self.format {
             Format::Text => document.render(Timestamp::now()),
             Format::Json => serde_json::to_string_pretty(document)? + "\n",
-            Format::Yaml => serde_yaml::to_string(document)?,
+            Format::Yaml => yaml(document)?,
         };
         self.write(&text)
     }
@@ -69,7 +69,7 @@ impl<W: Write> Output<W> {
     /// Writes one document of a stream: JSON on a single line, YAML after a `---` separator.
     pub fn line<D: Serialize>(&mut self, document: &D) -> Result<()> {
         let text = match self.format {
-            Format::Yaml => format!("---\n{}", serde_yaml::to_string(document)?),
+            Format::Yaml => format!("---\n{}", yaml(document)?),
             Format::Json | Format::Text => serde_json::to_string(document)? + "\n",
         };
         self.write(&text)
@@ -80,6 +80,14 @@ impl<W: Write> Output<W> {
         self.writer.write_all(text.as_bytes())?;
         Ok(self.writer.flush()?)
     }
+}
+
+/// Formats YAML that means the same to kubectl, which takes a plain `yes` for a boolean.
+pub(crate) fn yaml(value: &impl Serialize) -> Result<String> {
+    // Each value stays on one line, for grep.
+    let options = serde_saphyr::ser_options! { folded_wrap_chars: usize::MAX };
+    serde_saphyr::to_string_with_options(value, options)
+        .map_err(|error| Error::Document(error.to_string()))
 }
 
 /// Prints the progress of `--wait` to standard error, whenever it changes.

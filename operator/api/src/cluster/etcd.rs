@@ -35,7 +35,7 @@ pub struct EtcdOptions {
     /// only when the quota is nearly reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
-    #[x_kube(validation = Rule::new("self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')").message(Message::Expression(
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]+(d|([.][0-9]+)?(h|m|s|ms)))+$')").message(Message::Expression(
         "'autoCompactionRetention must be a duration with a unit, such as 30m or 1h, was \"' + self + '\"'".into()
     )))]
     pub auto_compaction_retention: Option<String>,

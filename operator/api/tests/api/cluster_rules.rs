@@ -590,8 +590,19 @@ fn max_size_must_be_a_quantity_of_at_least_the_size() {
 }
 
 #[test]
+fn a_retention_may_be_days() {
+    let store = json!({ "url": "s3://bucket", "credentialsSecret": { "name": "s3" } });
+    let spec = json!({
+        "storage": { "size": "1Gi" },
+        "etcd": { "autoCompactionRetention": "1d12h" },
+        "backup": { "store": store, "retention": "30d" },
+    });
+    assert_eq!(validate(None, &cluster(&spec)), "");
+}
+
+#[test]
 fn malformed_scrub_settings_are_refused() {
-    for (field, bad, good) in [("interval", "7d", "24h"), ("bytesPerSecond", "8m", "64Ki")] {
+    for (field, bad, good) in [("interval", "7", "7d"), ("bytesPerSecond", "8m", "64Ki")] {
         let spec =
             |value| cluster(&json!({ "storage": { "size": "1Gi" }, "scrub": { field: value } }));
         assert_rejected(None, &spec(bad), &format!("{field} must be a"));

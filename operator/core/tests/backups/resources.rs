@@ -77,7 +77,7 @@ fn mistakes_name_their_field() {
             "addressing needs an s3:// URL",
         ),
         (backup("archiveInterval", json!("0s")), "between 1s and 1h"),
-        (backup("retention", json!("7d")), "such as 720h"),
+        (backup("retention", json!("30")), "such as 30d"),
         (
             backup("base", json!({"schedule": "0 0 30 2 *"})),
             "base.schedule",
@@ -300,7 +300,7 @@ fn restore_on_creation_uses_the_account_that_the_store_trusts() {
 
 #[test]
 fn invalid_spec_still_forbids_an_empty_start() {
-    let backup = json!({"store": store(), "onCreate": "RestoreIfPresent", "retention": "7d"});
+    let backup = json!({"store": store(), "onCreate": "RestoreIfPresent", "retention": "7"});
     let salvaged =
         validate_for_failover(&resource(json!({"backup": backup})), &settings(), None, 1);
     assert!(salvaged.unwrap().backups.may_restore());

@@ -38,12 +38,13 @@ pub struct Restore {
     /// The cluster whose backups to restore, as NAME or NAMESPACE/NAME.
     #[arg(long, value_name = "CLUSTER", required_unless_present = "from_file")]
     pub from: Option<String>,
-    /// The manifest of that cluster, if it no longer exists. --from then overrides its name.
+    /// The manifest of that cluster, if it no longer exists; - is standard input. --from then
+    /// overrides its name.
     #[arg(long, value_name = "FILE")]
     pub from_file: Option<PathBuf>,
-    /// Restore no write after this time, such as 2026-12-01T09:30:00Z. Without a target, everything
-    /// is restored.
-    #[arg(long, group = "target")]
+    /// Restore no write after this time, such as 2026-12-01T09:30:00Z, or 10m for ten minutes ago.
+    /// Without a target, everything is restored.
+    #[arg(long, group = "target", value_parser = super::time)]
     pub time: Option<Timestamp>,
     /// The last etcd revision to restore.
     #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
@@ -60,6 +61,10 @@ pub struct Restore {
     /// Keep etcd's revision instead of raising it. Old clients must not connect to the new cluster.
     #[arg(long)]
     pub keep_revisions: bool,
+    /// The new cluster takes the source's place, and so keeps its deletion policy and protection.
+    /// Implied by --from-file if the source is gone.
+    #[arg(long)]
+    pub replaces_source: bool,
     /// Create the cluster instead of printing its manifest.
     #[arg(long)]
     pub apply: bool,

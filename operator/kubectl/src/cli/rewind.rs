@@ -30,8 +30,8 @@ pub struct Rewind {
     /// For etcd, go back to this revision.
     #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
-    /// For ZEO, go back to this time, such as 2026-12-01T09:30:00Z.
-    #[arg(long, group = "target")]
+    /// For ZEO, go back to this time, such as 2026-12-01T09:30:00Z, or 10m for ten minutes ago.
+    #[arg(long, group = "target", value_parser = super::time)]
     pub time: Option<Timestamp>,
     /// For ZEO, go back to the state after this transaction, in hexadecimal.
     #[arg(long, group = "target", value_parser = tid)]

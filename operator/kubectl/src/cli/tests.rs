@@ -16,6 +16,25 @@ fn durations_need_a_unit_and_are_capped() {
 }
 
 #[test]
+fn restore_and_rewind_take_the_same_times() {
+    for verb in [
+        &["x", "restore", "db", "--from=a"][..],
+        &["x", "rewind", "db"],
+    ] {
+        let parse = |time| Arguments::try_parse_from([verb, &["--time", time]].concat());
+        for time in [
+            "2027-01-08 16:59:50 UTC",
+            "2027-01-08 16:59:50 +0100",
+            "10m",
+        ] {
+            assert!(parse(time).is_ok(), "{time}");
+        }
+        let error = parse("2027-01-08 16:59:50").unwrap_err().to_string();
+        assert!(error.contains("with a zone, such as"), "{error}");
+    }
+}
+
+#[test]
 fn data_loss_flags_require_each_other() {
     let args = ["x", "promote", "db", "db-3", "--accept-data-loss"];
     assert!(Arguments::try_parse_from(args).is_err());

@@ -137,6 +137,49 @@ async fn restore_needs_only_the_manifest_of_a_lost_cluster() {
     assert!(error.to_string().ends_with("has 0"), "{error}");
 }
 
+const TYPED: &str = r#"
+apiVersion: v1
+kind: List
+items:
+- {apiVersion: v1, kind: Secret, metadata: {name: keys}}
+- apiVersion: standby.dev/v1alpha1
+  kind: StandbyCluster
+  metadata: {name: db}
+  spec:
+    deletionProtection: yes
+    failover:
+    storage: {size: 1Gi}
+    resources: {requests: {cpu: 1}}
+    podTemplate:
+      metadata: {annotations: {"on": "yes"}}
+      spec: {volumes: [{name: v, secret: {secretName: s, defaultMode: 0440}}]}
+    backup:
+      store: {<<: {encryptionSecret: {name: keys}}, url: "s3://b"}
+"#;
+
+#[tokio::test]
+async fn restore_reads_and_writes_the_yaml_of_kubectl() {
+    let server = Server::with(&[]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!("restore db --from-file {}", file.path().display());
+    let marked = format!("\u{feff}{TYPED}");
+    let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for contents in [TYPED.as_bytes(), marked.as_bytes(), &utf16] {
+        std::fs::write(&file, contents).unwrap();
+        let (printed, _) = run(&server, &line).await.unwrap();
+        for part in [r#""on": "yes""#, "defaultMode: 288", "Protection: true"] {
+            assert!(printed.contains(part), "{part:?} is not in\n{printed}");
+        }
+        let spec = &manifest(&server, &line).await["spec"];
+        for store in [&spec["backup"], &spec["bootstrap"]["restore"]] {
+            assert_eq!(store["store"]["encryptionSecret"]["name"], "keys");
+        }
+    }
+    std::fs::write(&file, TYPED.replace("encryptionSecret", "encryption")).unwrap();
+    let error = error(&server, &line).await.to_string();
+    assert!(error.ends_with(": spec.backup.store.encryption"), "{error}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn restore_waits_for_a_ready_cluster_or_a_failure() {
     let restored = condition("Restored", "True", "Restored", "restored revision 7");
@@ -177,9 +220,19 @@ async fn only_a_successor_keeps_retention_and_protection() {
     let mut cluster = backed_up();
     let spec = json!({"deletionProtection": true, "backup": {"onCreate": "RestoreIfPresent"}});
     merge(&mut cluster, &json!({"spec": spec}));
+    let cluster_text = cluster.to_string();
     let server = Server::with(&[cluster]);
-    for (name, policy, protection) in [("new", "Delete", None), ("db", "Retain", Some(true))] {
-        let spec = &manifest(&server, &format!("restore {name} --from db")).await["spec"];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, cluster_text).unwrap();
+    let saved = format!("new --from-file {}", file.path().display());
+    for (arguments, policy, protection) in [
+        ("new --from db", "Delete", None),
+        (&saved, "Delete", None),
+        ("db --from db", "Retain", Some(true)),
+        ("new --from db --replaces-source", "Retain", Some(true)),
+        (&format!("{saved} --from gone"), "Retain", Some(true)),
+    ] {
+        let spec = &manifest(&server, &format!("restore {arguments}")).await["spec"];
         assert_eq!(spec["storage"]["deletionPolicy"], policy);
         assert_eq!(spec["deletionProtection"].as_bool(), protection);
         assert_eq!(spec["backup"]["onCreate"], "RestoreIfPresent");

@@ -1,8 +1,8 @@
 //! The flags for `spec.zeo`.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
-use jiff::SignedDuration;
 use serde_json::json;
 use standby_api::{ZeoEncoding, ZeoOptions, ZeoPack, ZeoRecovery};
 
@@ -11,8 +11,8 @@ use crate::spec::invalid::{Invalid, check_range};
 use crate::spec::policy::{WindowError, parse_schedule};
 
 const STORAGE_NAME_LENGTH: RangeInclusive<usize> = 1..=64;
-const TRANSACTION_TIMEOUT: RangeInclusive<SignedDuration> =
-    SignedDuration::from_secs(1)..=SignedDuration::from_hours(24);
+const TRANSACTION_TIMEOUT: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_hours(24);
 const KEEP_DAYS_MAX: i64 = 36_500;
 /// Where the search for a schedule's next date starts. The search ends with the year 5000, so this
 /// bounds it to a few cycles of the calendar.
@@ -76,9 +76,9 @@ fn storage_flag(name: &str) -> Result<String, Invalid> {
 
 /// The node takes whole seconds, so a fraction is rounded up.
 fn timeout_flag(text: &str) -> Result<String, Invalid> {
-    match text.parse::<SignedDuration>() {
+    match standby_core::input::duration(text) {
         Ok(timeout) if TRANSACTION_TIMEOUT.contains(&timeout) => {
-            let seconds = timeout.as_secs() + i64::from(timeout.subsec_nanos() > 0);
+            let seconds = timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0);
             Ok(format!("--zeo-transaction-timeout={seconds}s"))
         }
         _ => Err(Invalid::TransactionTimeout {

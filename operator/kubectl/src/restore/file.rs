@@ -1,0 +1,75 @@
+//! Reads a manifest as kubectl and the API server would.
+
+use std::io::Read as _;
+use std::path::Path;
+
+use kube::{CustomResourceExt, Resource};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use serde_saphyr::options::DuplicateKeyPolicy;
+use standby_core::input;
+
+/// Reads the only object of kind `K` in a file, or in standard input if `path` is `-`.
+pub(super) fn read<K>(path: &Path) -> Result<K, String>
+where
+    K: CustomResourceExt + Resource<DynamicType = ()> + DeserializeOwned,
+{
+    let contents = if path == Path::new("-") {
+        let mut contents = Vec::new();
+        let read = std::io::stdin().read_to_end(&mut contents);
+        read.map(|_| contents)
+    } else {
+        std::fs::read(path)
+    };
+    let contents = contents.map_err(|error| error.to_string())?;
+    let options = serde_saphyr::options! {
+        legacy_octal_numbers: true,
+        duplicate_keys: DuplicateKeyPolicy::LastWins,
+        budget: None,
+        // The lines around an error may belong to a Secret.
+        with_snippet: false,
+    };
+    let documents: Vec<Value> =
+        serde_saphyr::from_multiple_with_options(&input::text(&contents)?, options)
+            .map_err(|error| error.to_string())?;
+    let objects = documents.iter().flat_map(|document| {
+        let list = document["items"].as_array();
+        list.map_or(std::slice::from_ref(document), Vec::as_slice)
+    });
+    let kind = K::kind(&());
+    let found: Vec<Value> = objects.filter(|it| it["kind"] == *kind).cloned().collect();
+    let [mut object] = <[Value; 1]>::try_from(found)
+        .map_err(|all| format!("must hold one {kind}, has {}", all.len()))?;
+    let crd = json!(K::crd());
+    let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
+    let mut unknown = Vec::new();
+    prune(&mut object["spec"], schema, "spec", &mut unknown);
+    if !unknown.is_empty() {
+        let fields = unknown.join(", ");
+        return Err(format!("remove or correct these unknown fields: {fields}"));
+    }
+    serde_json::from_value(object).map_err(|error| error.to_string())
+}
+
+/// Removes the fields without a value, and adds those that `schema` lacks to `unknown`.
+fn prune(value: &mut Value, schema: &Value, path: &str, unknown: &mut Vec<String>) {
+    match (value, schema["properties"].as_object()) {
+        (Value::Object(fields), Some(known)) => {
+            fields.retain(|_, value| !value.is_null());
+            for (name, value) in fields {
+                let path = format!("{path}.{name}");
+                match known.get(name) {
+                    Some(schema) => prune(value, schema, &path, unknown),
+                    None if schema["x-kubernetes-preserve-unknown-fields"] == true => {}
+                    None => unknown.push(path),
+                }
+            }
+        }
+        (Value::Array(items), _) => {
+            for (at, item) in items.iter_mut().enumerate() {
+                prune(item, &schema["items"], &format!("{path}[{at}]"), unknown);
+            }
+        }
+        _ => {}
+    }
+}
