@@ -7,7 +7,7 @@ use standby_operator_core::model::{
     PodFacts, Stream, Subscription,
 };
 
-use super::fixtures::{ObservationExt, healthy_view, observed, pod, pvc, report};
+use super::fixtures::{healthy_view, observed, pod, pvc, report};
 
 /// The stream of a node that does not answer.
 pub const SILENT: Stream = Stream::Lost(Loss::Silent {

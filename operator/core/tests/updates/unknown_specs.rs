@@ -54,11 +54,13 @@ fn a_limit_that_was_raised_before_an_upgrade_is_urgent() {
 }
 
 #[test]
-fn a_limit_can_be_raised_again_after_an_upgrade_that_lost_the_status() {
+fn a_raised_limit_takes_effect_after_an_upgrade_that_lost_the_status() {
     for mut run in limits_raised_outside_the_window().map(upgrade_operator) {
         forget_pod_specs(&mut run);
         run.settle(|_| {});
-        follow_status(&mut run.sim).unwrap();
+        if run.sim.write().is_none() {
+            follow_status(&mut run.sim).unwrap();
+        }
         assert_writes_resume(run);
     }
 }

@@ -76,13 +76,16 @@ fn updated_pod_that_does_not_start_stops_the_rolling_update() {
     (pod.built_from, pod.ready) = (Some("new".into()), false);
     pod.container = Container {
         exited: true,
-        termination_message: "error: invalid value".into(),
+        termination_message: standby_core::OTHER_INTERFACE_MESSAGE.into(),
         ..Container::default()
     };
     let plan = steady_plan(&observation);
     assert_eq!(changes(&plan), [""; 0]);
     let reasons: Vec<_> = plan.events.iter().map(|event| event.reason).collect();
-    assert_eq!(reasons, [EventReason::RolloutStopped]);
+    assert_eq!(
+        reasons,
+        [EventReason::RolloutStopped, EventReason::InterfaceMismatch]
+    );
 }
 
 #[test]

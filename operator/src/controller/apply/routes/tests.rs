@@ -1,10 +1,7 @@
-use http::Method;
 use standby_operator_core::resources::service::forwarding;
 
 use super::*;
-use crate::test_support::{
-    cluster, context, context_of, failure, labeled, mock_client, names_in, storing_context,
-};
+use crate::test_support::{cluster, labeled, names_in, storing_context};
 
 fn with_relay() -> ValidatedCluster {
     ValidatedCluster {
