@@ -22,6 +22,8 @@ impl Sim {
         spec["relay"] = json!({});
         spec["backup"] =
             json!({"store": {"url": "s3://backups", "credentialsSecret": {"name": "s3"}}});
+        // Looking for an archive would delay the start by some passes.
+        spec["backup"]["onCreate"] = json!("Empty");
         let mut sim = Self::with_spec(&spec, 3);
         sim.resource.metadata.namespace = Some(namespace);
         sim.broken.insert(WRONG.into());

@@ -424,7 +424,7 @@ fn retained_pvc_has_no_owner_and_keeps_its_cluster_id() {
 
 #[test]
 fn storage_size_does_not_change_the_pod_hash() {
-    let larger = valid(&json!({ "storage": { "size": "2Gi" } }));
+    let larger = valid(&json!({ "storage": { "size": "2Gi" }, "resources": {} }));
     assert_eq!(built_from(&minimal()), built_from(&larger));
 }
 
