@@ -80,7 +80,7 @@ fn updated_pod_that_does_not_start_stops_the_rolling_update() {
         ..Container::default()
     };
     let plan = steady_plan(&observation);
-    assert_eq!(changes(&plan), [""; 0]);
+    assert_eq!(changes(&plan), ["retain PVCs db-eu-3"]);
     let reasons: Vec<_> = plan.events.iter().map(|event| event.reason).collect();
     assert_eq!(
         reasons,
