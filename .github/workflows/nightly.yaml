@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          # The upgrade tests build the released commits.
+          # The upgrade tests build the last release.
           fetch-depth: 0
       - uses: ./.github/actions/setup
         with:

@@ -13,7 +13,6 @@ spec:
   storage:
     size: 20Gi
   backup:
-    onCreate: RestoreIfPresent
     store:
       url: file:///standby
       volume: {claimName: backups}

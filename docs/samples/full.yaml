@@ -62,14 +62,16 @@ spec:
     maxSize: 100Gi
     # Default: the default StorageClass. Naming another replaces the volumes one at a time.
     storageClassName: fast
-    # Retain keeps the volumes when the cluster is deleted.
-    deletionPolicy: Delete
+    # With Delete, the volumes and the CAs are deleted with the cluster.
+    deletionPolicy: Retain
+    # Allows hibernating although an autoscaler could remove the hosts of local volumes.
+    hibernateOnLocalDisks: false
   # Every node verifies its data in the background.
   scrub:
     enabled: true
     interval: 168h
     bytesPerSecond: 8Mi
-  # Default: the operator's requests, and no limits. docs/storage.md says how to size the memory.
+  # Default: 100m of CPU, and 1Gi of memory as request and limit. docs/storage.md says how to size the memory.
   resources:
     requests:
       cpu: 100m
@@ -184,7 +186,7 @@ spec:
   # Continuous backup; see docs/backup.md and backup.yaml. Default: none.
   # backup:
   #   store: {url: "s3://backups/standby", credentialsSecret: {name: s3}}
-  #   onCreate: Empty
+  #   onCreate: RestoreIfPresent
   # The data to start with; `kubectl standby restore` prints it. Immutable. Default: none.
   # bootstrap:
   #   restore:

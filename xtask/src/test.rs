@@ -52,8 +52,8 @@ pub struct Options {
     /// Run the e2e test of every failure mode, not only the core ones.
     #[arg(long)]
     all_failures: bool,
-    /// Run everything: --all-failures, the upgrades from every release, the long simulation and
-    /// model tests, and the whole conformance suites. After an interruption or a failure, the same
+    /// Run everything: --all-failures, the upgrades from the last release, the long simulation
+    /// and model tests, and the whole conformance suites. After an interruption or a failure, the same
     /// command on unchanged sources runs only what has not passed.
     #[arg(long)]
     full: bool,

@@ -22,7 +22,6 @@ spec:
       # A pack cannot see references from the other database. With only one, remove this line.
       garbageCollection: false
   backup:
-    onCreate: RestoreIfPresent
     store:
       url: s3://backups/plone
       endpoint: https://s3.example.org   # omit for AWS, and set the region
@@ -56,7 +55,6 @@ spec:
       # A pack cannot see references from the other database. With only one, remove this line.
       garbageCollection: false
   backup:
-    onCreate: RestoreIfPresent
     store:
       url: s3://backups/plone
       endpoint: https://s3.example.org   # omit for AWS, and set the region

@@ -48,7 +48,13 @@ pub(crate) async fn restore<W: Write>(
     }
     let replaces_source =
         args.replaces_source || (args.from_file.is_some() && !exists(client, &source).await);
-    let manifest = manifest(&source, args, &client.namespace, replaces_source, &mut notes)?;
+    let manifest = manifest(
+        &source,
+        args,
+        &client.namespace,
+        replaces_source,
+        &mut notes,
+    )?;
     if !args.apply {
         for note in notes {
             // A closed standard error is ignored.

@@ -109,13 +109,13 @@ spec:
                     type: object
                   retention:
                     default: 168h
-                    description: How far back a restore can go, such as 720h for 30 days. At least 1h.
+                    description: How far back a restore can go, such as 30d. At least 1h.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''retention must be a duration in h, m or s, such as 720h for 30 days, was "'' + self + ''"'''
-                      rule: self.matches('^([0-9]+(h|m|s))+$')
+                    - messageExpression: '''retention must be a duration in d, h, m or s, such as 30d, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+(d|h|m|s))+$')
                   store:
                     description: Where backups are stored.
                     properties:
@@ -725,7 +725,7 @@ spec:
                     type: string
                     x-kubernetes-validations:
                     - messageExpression: '''autoCompactionRetention must be a duration with a unit, such as 30m or 1h, was "'' + self + ''"'''
-                      rule: self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')
+                      rule: self.matches('^([0-9]+(d|([.][0-9]+)?(h|m|s|ms)))+$')
                   autoCompactionRetentionMs:
                     description: 'Like autoCompactionRetention, in milliseconds: 0, or at least 60000.'
                     format: int64
@@ -1080,7 +1080,7 @@ spec:
                 description: The NetworkPolicy for the cluster's pods.
                 properties:
                   clientsFrom:
-                    description: Sources allowed to connect as clients. If empty, all are allowed where clients need a certificate or a password. Otherwise only the cluster's own namespace and the Services' loadBalancerSourceRanges are.
+                    description: Sources allowed to connect as clients. If empty, all are allowed where clients need a certificate or a password. Otherwise only the cluster's own namespace is.
                     items:
                       description: A set of pods, or of addresses, that may connect.
                       properties:
@@ -1576,8 +1576,8 @@ spec:
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - messageExpression: '''interval must be a duration in h, m or s, such as 168h for a week, was "'' + self + ''"'''
-                      rule: self.matches('^([0-9]+(h|m|s))+$')
+                    - messageExpression: '''interval must be a duration in d, h, m or s, such as 7d, was "'' + self + ''"'''
+                      rule: self.matches('^([0-9]+(d|h|m|s))+$')
                 type: object
               services:
                 default:
@@ -2008,8 +2008,9 @@ spec:
               message: 'a cluster has at most 30 nodes: instances plus the instances of all groups'
               rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30'
             - fieldPath: .services
-              message: 'clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom (such as [{cidr: 10.1.0.0/16}]) with an enabled policy, or the Service''s loadBalancerSourceRanges'
-              rule: self.tls.client == 'Mutual' || (has(self.etcd) && has(self.etcd.auth)) || (self.networkPolicy.enabled && has(self.networkPolicy.clientsFrom) && self.networkPolicy.clientsFrom.size() > 0) || ((!has(self.services.readWrite) || self.services.readWrite.type == 'ClusterIP' || (has(self.services.readWrite.loadBalancerSourceRanges) && self.services.readWrite.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.readOnly) || self.services.readOnly.type == 'ClusterIP' || (has(self.services.readOnly.loadBalancerSourceRanges) && self.services.readOnly.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.read) || self.services.read.type == 'ClusterIP' || (has(self.services.read.loadBalancerSourceRanges) && self.services.read.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.highAvailability) || self.services.highAvailability.type == 'ClusterIP' || (has(self.services.highAvailability.loadBalancerSourceRanges) && self.services.highAvailability.loadBalancerSourceRanges.size() > 0)) && (!has(self.replicaGroups) || self.replicaGroups.all(g, (!has(g.service) || g.service.type == 'ClusterIP' || (has(g.service.loadBalancerSourceRanges) && g.service.loadBalancerSourceRanges.size() > 0)))))
+              message: 'clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom, such as [{cidr: 10.1.0.0/16}], or without a policy the Service''s loadBalancerSourceRanges'
+              optionalOldSelf: true
+              rule: self.tls.client == 'Mutual' || (has(self.etcd) && has(self.etcd.auth)) || (self.networkPolicy.enabled && has(self.networkPolicy.clientsFrom) && self.networkPolicy.clientsFrom.size() > 0) || ((!has(self.services.readWrite) || self.services.readWrite.type == 'ClusterIP' || (!self.networkPolicy.enabled && has(self.services.readWrite.loadBalancerSourceRanges) && self.services.readWrite.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.readOnly) || self.services.readOnly.type == 'ClusterIP' || (!self.networkPolicy.enabled && has(self.services.readOnly.loadBalancerSourceRanges) && self.services.readOnly.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.read) || self.services.read.type == 'ClusterIP' || (!self.networkPolicy.enabled && has(self.services.read.loadBalancerSourceRanges) && self.services.read.loadBalancerSourceRanges.size() > 0)) && (!has(self.services.highAvailability) || self.services.highAvailability.type == 'ClusterIP' || (!self.networkPolicy.enabled && has(self.services.highAvailability.loadBalancerSourceRanges) && self.services.highAvailability.loadBalancerSourceRanges.size() > 0)) && (!has(self.replicaGroups) || self.replicaGroups.all(g, (!has(g.service) || g.service.type == 'ClusterIP' || (!self.networkPolicy.enabled && has(g.service.loadBalancerSourceRanges) && g.service.loadBalancerSourceRanges.size() > 0))))) || (oldSelf.hasValue() && !(oldSelf.value().tls.client == 'Mutual' || (has(oldSelf.value().etcd) && has(oldSelf.value().etcd.auth)) || (oldSelf.value().networkPolicy.enabled && has(oldSelf.value().networkPolicy.clientsFrom) && oldSelf.value().networkPolicy.clientsFrom.size() > 0) || ((!has(oldSelf.value().services.readWrite) || oldSelf.value().services.readWrite.type == 'ClusterIP' || (!oldSelf.value().networkPolicy.enabled && has(oldSelf.value().services.readWrite.loadBalancerSourceRanges) && oldSelf.value().services.readWrite.loadBalancerSourceRanges.size() > 0)) && (!has(oldSelf.value().services.readOnly) || oldSelf.value().services.readOnly.type == 'ClusterIP' || (!oldSelf.value().networkPolicy.enabled && has(oldSelf.value().services.readOnly.loadBalancerSourceRanges) && oldSelf.value().services.readOnly.loadBalancerSourceRanges.size() > 0)) && (!has(oldSelf.value().services.read) || oldSelf.value().services.read.type == 'ClusterIP' || (!oldSelf.value().networkPolicy.enabled && has(oldSelf.value().services.read.loadBalancerSourceRanges) && oldSelf.value().services.read.loadBalancerSourceRanges.size() > 0)) && (!has(oldSelf.value().services.highAvailability) || oldSelf.value().services.highAvailability.type == 'ClusterIP' || (!oldSelf.value().networkPolicy.enabled && has(oldSelf.value().services.highAvailability.loadBalancerSourceRanges) && oldSelf.value().services.highAvailability.loadBalancerSourceRanges.size() > 0)) && (!has(oldSelf.value().replicaGroups) || oldSelf.value().replicaGroups.all(g, (!has(g.service) || g.service.type == 'ClusterIP' || (!oldSelf.value().networkPolicy.enabled && has(g.service.loadBalancerSourceRanges) && g.service.loadBalancerSourceRanges.size() > 0)))))))
           status:
             default:
               observedGeneration: -1

@@ -40,7 +40,9 @@ const PROBE: &str = r#"kubectl run probe --image=none --dry-run=server \
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
-    let fixture = env.fixture_with(&(manifest("db") + "  resources: {}\n")).await?;
+    let fixture = env
+        .fixture_with(&(manifest("db") + "  resources: {}\n"))
+        .await?;
     api.apply_text(&POLICY.replace("NAMESPACE", &env.namespace))
         .await?;
     let replaced = replace_replica(env, &fixture).await;

@@ -92,10 +92,12 @@ async fn expect_refusals(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     api.shell(namespace, &replace).await?;
     // The operator names the UID, and decides by the recorded view instead of the status.
     let primary = db.pvc(&db.primary().await?).await?;
-    let by_uid = DeleteParams::default().dry_run().preconditions(Preconditions {
-        uid: primary.uid(),
-        resource_version: None,
-    });
+    let by_uid = DeleteParams::default()
+        .dry_run()
+        .preconditions(Preconditions {
+            uid: primary.uid(),
+            resource_version: None,
+        });
     let pvcs = api.objects::<PersistentVolumeClaim>(namespace);
     pvcs.delete(&primary.name_any(), &by_uid).await?;
     Ok(())

@@ -117,9 +117,10 @@ async fn check_restore(env: &TestEnv, db: &Database<'_>, records: &Records) -> R
     backups::wait_until_restorable(db).await?;
     let restore = format!("restore copy --from {}", db.name);
     let manifest = plugin(env, &restore).await?;
-    ensure(manifest.contains("encryptionSecret") && !manifest.contains("requireEncryption: false"), || {
-        "the restore accepts unencrypted objects".to_owned()
-    })?;
+    ensure(
+        manifest.contains("encryptionSecret") && !manifest.contains("requireEncryption: false"),
+        || "the restore accepts unencrypted objects".to_owned(),
+    )?;
     plugin(env, &format!("{restore} --apply --wait --timeout 4m")).await?;
     let copy = existing(env, "copy");
     records.expect_copy("copy", &copy.target().await?).await?;

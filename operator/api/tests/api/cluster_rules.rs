@@ -21,7 +21,13 @@ fn named(name: &str, spec: &Value) -> Value {
 
 /// The validation errors for updating `old` to `new`; empty if the update is accepted.
 fn validate(old: Option<&Value>, new: &Value) -> String {
-    match Validator::new().validate_with_defaults(&schema_of("StandbyCluster"), new, old) {
+    // The CEL evaluator passes an optional `oldSelf` as a plain value.
+    let schema = schema_of("StandbyCluster")
+        .to_string()
+        .replace("oldSelf.hasValue()", &old.is_some().to_string())
+        .replace("oldSelf.value()", "oldSelf");
+    let schema = serde_json::from_str(&schema).expect("the schema is still JSON");
+    match Validator::new().validate_with_defaults(&schema, new, old) {
         Ok(()) => String::new(),
         Err(errors) => errors.to_string(),
     }
@@ -662,6 +668,9 @@ fn without_credentials_an_external_service_must_list_its_sources() {
     }
     // A cluster from before the rule can still be changed, but no other can come to break it.
     let (exposed, internal) = (with(json!({})), with(json!({ "services": {} })));
-    assert_eq!(validate(Some(&exposed), &with(json!({ "instances": 4 }))), "");
+    assert_eq!(
+        validate(Some(&exposed), &with(json!({ "instances": 4 }))),
+        ""
+    );
     assert_rejected(Some(&internal), &exposed, "must list its sources");
 }

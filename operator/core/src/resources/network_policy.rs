@@ -54,7 +54,10 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
             .then(|| allow([limits::PORT_FEED], Some(vec![nodes]))),
         open_feed.map(|open| {
             let sites = open.from.iter().map(|cidr| addresses(cidr));
-            allow([limits::PORT_FEED], (!open.from.is_empty()).then(|| sites.collect()))
+            allow(
+                [limits::PORT_FEED],
+                (!open.from.is_empty()).then(|| sites.collect()),
+            )
         }),
     ];
     // Any egress rule denies all other egress, which a sidecar may need.

@@ -94,8 +94,23 @@ pub(crate) fn bootstrap_hash(bootstrap: &Bootstrap) -> String {
         ])
     });
     let snapshot = bootstrap.etcd_snapshot.as_ref();
-    let snapshot = snapshot.map(|snapshot| json!([place(&snapshot.store), snapshot.path]));
-    let etcd = bootstrap.etcd.as_ref().map(|source| &source.endpoints);
+    let snapshot = snapshot.map(|snapshot| {
+        json!([
+            place(&snapshot.store),
+            snapshot.path,
+            snapshot.skip_hash_check,
+            snapshot.revisions,
+        ])
+    });
+    // A trial copy that may lack writes must not pass for the real one.
+    let etcd = bootstrap.etcd.as_ref().map(|source| {
+        json!([
+            source.endpoints,
+            source.follow,
+            source.effective_revisions(),
+            [source.allow_missing_writes, source.allow_missing_keys],
+        ])
+    });
     let digest = Sha256::digest(json!([restore, snapshot, etcd]).to_string());
     let hash = digest.iter().take(8);
     let hash = hash.fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));

@@ -40,9 +40,7 @@ fn only_volumes_of_the_same_request_are_adopted() {
     let mut invalid = restore_to(8);
     invalid["instances"] = json!(99);
     let snapshot = json!({"bootstrap": {"etcdSnapshot": {"store": store(), "path": "a.db"}}});
-    let copy_with = |field: &str| {
-        json!({"bootstrap": {"etcd": {"endpoints": ["https://old:2379"], field: true}}})
-    };
+    let copy_with = |field: &str| json!({"bootstrap": {"etcd": {"endpoints": ["https://old:2379"], field: true}}});
     for (earlier, spec, is_adopted) in [
         (copy_with("follow"), copy_with("follow"), true),
         (copy_with("allowMissingWrites"), copy_with("follow"), false),

@@ -75,7 +75,7 @@ fn objects_without_volumes_are_offered_their_backup_first() {
     }
     assert_eq!(
         first.command.as_deref(),
-        Some("kubectl standby restore NEW-NAME --from db -n shop --apply --wait")
+        Some("kubectl standby restore NEW-NAME --from db -n shop --replaces-source --apply --wait")
     );
     let mut conditions = status.conditions.iter();
     assert!(conditions.any(|found| found.type_ == "Stalled" && found.message.contains(location)));

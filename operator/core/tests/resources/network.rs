@@ -109,39 +109,33 @@ fn client_sources(cluster: &ValidatedCluster) -> [Value; 2] {
         .map(|policy| json!(policy)["spec"]["ingress"][0]["from"].clone())
 }
 
-fn zeo_with(tls: &str, services: &Value) -> ValidatedCluster {
-    valid_with(
-        &json!({ "interface": "Zeo", "relay": {}, "tls": { "client": tls }, "services": services }),
-    )
+fn zeo_with(tls: &str) -> ValidatedCluster {
+    valid_with(&json!({ "interface": "Zeo", "relay": {}, "tls": { "client": tls } }))
 }
 
 #[test]
-fn without_credentials_only_the_own_namespace_and_listed_ranges_connect() {
+fn without_credentials_only_the_own_namespace_connects() {
     let own_namespace = json!({ "podSelector": {} });
     for tls in ["Disabled", "ServerOnly"] {
-        for sources in client_sources(&zeo_with(tls, &json!({}))) {
+        for sources in client_sources(&zeo_with(tls)) {
             assert_eq!(sources, json!([own_namespace]), "{tls}");
         }
     }
-    let balancer = json!({ "type": "LoadBalancer", "loadBalancerSourceRanges": ["10.1.0.0/16"] });
-    let [sources, _] = client_sources(&zeo_with("Disabled", &json!({ "readWrite": balancer })));
-    let range = json!({ "ipBlock": { "cidr": "10.1.0.0/16" } });
-    assert_eq!(sources, json!([own_namespace, range]));
 }
 
 #[test]
 fn with_credentials_clients_connect_from_anywhere() {
     let auth = json!({ "auth": { "rootPasswordSecret": { "name": "root" } } });
     let with_password = json!({ "relay": {}, "tls": { "client": "ServerOnly" }, "etcd": auth });
-    for cluster in [zeo_with("Mutual", &json!({})), valid_with(&with_password)] {
+    for cluster in [zeo_with("Mutual"), valid_with(&with_password)] {
         assert_eq!(client_sources(&cluster), [Value::Null, Value::Null]);
     }
 }
 
 #[test]
 fn the_policy_opens_only_once_no_pod_serves_without_credentials() {
-    let plaintext = zeo_with("Disabled", &json!({}));
-    let mut on_trial = zeo_with("Mutual", &json!({}));
+    let plaintext = zeo_with("Disabled");
+    let mut on_trial = zeo_with("Mutual");
     let mut rolling = on_trial.clone();
     on_trial.history.last_healthy = Some(Box::new(plaintext.clone()));
     rolling.history.previous = Some(Box::new(plaintext.clone()));

@@ -12,7 +12,7 @@ use super::objects::{assert_refused, pod_with, resource, settings, spec_with, va
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
 #[test]
-fn default_requests_apply_without_resources_and_restart_no_pod() {
+fn default_requests_apply_to_empty_resources_and_restart_no_pod() {
     let settings = Settings {
         default_requests: [("cpu".to_owned(), Quantity("100m".into()))].into(),
         ..settings()
@@ -23,8 +23,8 @@ fn default_requests_apply_without_resources_and_restart_no_pod() {
         json!(pod(&cluster, name, None))["spec"]["containers"][0]["resources"].clone()
     };
     let default = json!({ "requests": { "cpu": "100m" } });
-    assert_eq!(resources(json!({}), "db-1"), default);
-    let group = json!({ "replicaGroups": [{ "name": "eu" }] });
+    assert_eq!(resources(json!({ "resources": {} }), "db-1"), default);
+    let group = json!({ "resources": {}, "replicaGroups": [{ "name": "eu" }] });
     assert_eq!(resources(group, "db-eu-1"), default);
     let own = json!({ "limits": { "cpu": "50m" } });
     assert_eq!(resources(json!({ "resources": own }), "db-1"), own);

@@ -129,12 +129,11 @@ fn identity(
 }
 
 /// The PVCs that an earlier cluster with this name has left, each with its annotation
-/// `standby.dev/bootstrap`. There are none if its view is left too, as after a restore by a backup
-/// tool: that cluster goes on.
+/// `standby.dev/bootstrap`. There are none once the cluster with this `uid` owns a view.
 #[must_use]
 pub fn retained_pvcs(context: &Context, key: &Key, uid: &str) -> BTreeMap<String, Option<String>> {
     let view = context.caches.view(key);
-    if view.is_some_and(|view| owner(&*view).is_none_or(|owner| owner == uid)) {
+    if view.is_some_and(|view| owner(&*view).is_some_and(|owner| owner == uid)) {
         return BTreeMap::new();
     }
     let pvcs = context.caches.pvcs(key);

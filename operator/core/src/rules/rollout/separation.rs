@@ -2,10 +2,13 @@
 //!
 //! Only the scheduler knows whether another host can take a pod. So a pod or PVC records how many
 //! hosts were eligible when it was created, and a host's copies are separated only if more are
-//! eligible now than when the last of them was placed. A copy that comes back therefore stays.
+//! eligible now than when the last of them was placed. A host that was full may get room, though, so
+//! a copy that came back tries again at intervals that double.
 //!
 //! The primary never moves. A replica's move stops no writes, so it waits for a maintenance window
 //! only if some copy is on another host already.
+
+use jiff::SignedDuration;
 
 use super::due::is_due;
 use super::evacuation::Evacuation;
@@ -13,6 +16,9 @@ use super::volumes::{check_volume_is_spare, in_other_class, in_replacement_order
 use crate::model::{NodeFacts, Observation};
 use crate::rules::damage::Delay;
 use crate::spec::policy::MayMove;
+
+/// The shortest time before a copy that came back tries again. Each attempt can cost a resync.
+const RETRY_MIN: SignedDuration = SignedDuration::from_hours(1);
 
 /// A node that shares its host, although another appears able to take it.
 pub(crate) struct Separation<'a> {
@@ -54,7 +60,8 @@ impl<'a> Separation<'a> {
         format!("{node} shares host {host} with another copy, and another host is eligible")
     }
 
-    /// Whether the scheduler had as many hosts to choose from when it last put a copy on this one.
+    /// Whether the scheduler had as many hosts to choose from when it last put a copy on this one,
+    /// and it is too early to try again.
     fn was_tried(&self, observation: &Observation) -> bool {
         let placements = copies_on(observation, self.host).filter_map(|facts| {
             let (pod, pvc) = (facts.pod.as_ref()?, facts.pvc.as_ref()?);
@@ -63,8 +70,14 @@ impl<'a> Separation<'a> {
                 None => (pod.created_at, pod.hosts_at_creation),
             })
         });
-        let hosts = placements.max().and_then(|(_, hosts)| hosts);
-        hosts >= Some(self.eligible_hosts)
+        let placements: Vec<_> = placements.collect();
+        let (last, hosts) = placements.iter().copied().max().unwrap_or_default();
+        let first = placements.iter().filter_map(|(time, _)| *time).min();
+        // Waiting for as long as the host has had a copy doubles the interval without any record.
+        let is_retry_due = first.zip(last).is_some_and(|(first, last)| {
+            observation.wall.duration_since(last) >= last.duration_since(first).max(RETRY_MIN)
+        });
+        hosts >= Some(self.eligible_hosts) && !is_retry_due
     }
 
     /// Checks that the node may leave its role, and then its host.
@@ -74,7 +87,7 @@ impl<'a> Separation<'a> {
             let object = if self.is_local { "PVC" } else { "pod" };
             return Err(Delay::Blocked(format!(
                 "no other host took the last copy that was placed: add a host, or delete the \
-                 {object} {} to try again",
+                 {object} {} to try again now",
                 self.node
             )));
         }
