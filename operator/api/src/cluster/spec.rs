@@ -125,7 +125,7 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.instances).sum() <= 30").field_path(".replicaGroups").message(
         "a cluster has at most 30 nodes: instances plus the instances of all groups"
     ),
-    validation = Rule::new(&exposed_services_list_sources()).optional_old_self(true).field_path(".services").message(
+    validation = Rule::new(exposed_services_list_sources()).optional_old_self(true).field_path(".services").message(
         "clients need neither a certificate nor a password, so a NodePort or LoadBalancer Service must list its sources: set networkPolicy.clientsFrom, such as [{cidr: 10.1.0.0/16}], or without a policy the Service's loadBalancerSourceRanges"
     )
 )]

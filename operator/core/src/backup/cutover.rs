@@ -122,6 +122,6 @@ fn goal_of(request: &CutoverRequest) -> MirrorGoal {
         CutoverStep::Finish | CutoverStep::FinishRunning => MirrorGoal::Finish,
         CutoverStep::Force => MirrorGoal::Force,
         CutoverStep::Cancel => MirrorGoal::Cancel,
-        _ => MirrorGoal::Follow,
+        CutoverStep::Abort => MirrorGoal::Follow,
     }
 }

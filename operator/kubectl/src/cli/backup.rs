@@ -32,6 +32,7 @@ pub struct Backups {
 
 /// Arguments of `restore`.
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Restore {
     /// Name of the new cluster.
     pub name: String,

@@ -232,8 +232,8 @@ async fn only_a_copy_that_its_restore_filled_or_that_asked_for_none_is_a_source(
         ("adopted", Some("is not restored: NotRestored: why")),
         ("new", Some("has not been reported")),
     ] {
-        let line = format!("db --all --from {name}");
-        match (run(&clusters, &line, Nodes::Idle).await, refusal) {
+        let arguments = format!("db --all --from {name}");
+        match (run(&clusters, &arguments, Nodes::Idle).await, refusal) {
             (Ok(_), None) => {}
             (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
             (result, _) => panic!("{name}: {result:?}"),

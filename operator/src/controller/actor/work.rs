@@ -184,7 +184,7 @@ impl Work {
 /// Runs a batch of work. The status is written even if earlier steps fail.
 pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
-    steps(context, key, &work, &mut done).await;
+    Box::pin(steps(context, key, &work, &mut done)).await;
     if let Some(supplied) = &work.supplied {
         let read = user_secrets::expiries(context, &work.cluster, supplied).await;
         done.expiries = done.check(context, "certificates", read);
