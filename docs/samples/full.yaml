@@ -64,8 +64,8 @@ spec:
     storageClassName: fast
     # With Delete, the volumes and the CAs are deleted with the cluster.
     deletionPolicy: Retain
-    # Allows hibernating although an autoscaler could remove the hosts of local volumes.
-    hibernateOnLocalDisks: false
+    # Allows hibernating although an autoscaler could remove the hosts of local volumes. Default: false.
+    # hibernateOnLocalDisks: true
   # Every node verifies its data in the background.
   scrub:
     enabled: true

@@ -81,7 +81,7 @@ impl Kubelet {
                 facts.pvc = Some(PvcFacts {
                     volume: Some(uid.clone()),
                     uid,
-                    owned: true,
+                    owned: !cluster.retains(),
                     topology_known: true,
                     requested_bytes: cluster.storage.size_bytes,
                     ..PvcFacts::default()

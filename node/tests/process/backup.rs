@@ -240,7 +240,10 @@ async fn archives_of_format_1_are_restored<W: Workload>() {
     assert!(copied.expect("run").success());
     let keys = format!("--encryption-dir={}", fixtures.join("keys").display());
     bucket.flags.push(keys);
-    for flags in [&[][..], &["--base", &bucket::first_base(&bucket).await]] {
+    // The objects from before the key are not encrypted.
+    let mixed = "--require-encryption=false";
+    let first = bucket::first_base(&bucket).await;
+    for flags in [&[mixed][..], &[mixed, "--base", &first]] {
         assert_holds::<W>(&bucket.restore::<W>(flags, 1).await, 0, 9).await;
     }
 }

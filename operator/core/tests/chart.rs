@@ -135,7 +135,7 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
         let is_kept = |document: &str| document.contains("helm.sh/resource-policy: keep");
         policies.map(is_kept).collect::<Vec<_>>()
     };
-    assert_eq!(kept("default", &[]), [true; 4]);
+    assert_eq!(kept("default", &[]), [true; 8]);
     assert_eq!(
         kept("default", &["--set=admissionPolicies=false"]),
         [true; 0]
@@ -143,7 +143,7 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
     assert_eq!(kept("minimal", &[]), [true; 0]);
     assert_eq!(
         kept("minimal", &["--set=admissionPolicies=true"]),
-        [true; 4]
+        [true; 8]
     );
 }
 

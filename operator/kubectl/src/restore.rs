@@ -145,7 +145,8 @@ async fn refuse_retained_pvcs(client: &ApiClient, name: &str) -> Result<()> {
     let pvcs = list_pvcs(client, namespace, &labels).await;
     let retained = pvcs.iter().flatten().find(|pvc| {
         let mut owners = pvc.owner_references().iter();
-        pvc.metadata.deletion_timestamp.is_none() && owners.all(|it| it.kind != "StandbyCluster")
+        pvc.metadata.deletion_timestamp.is_none()
+            && owners.all(|owner| owner.kind != "StandbyCluster")
     });
     match retained {
         Some(pvc) if client.get(namespace, name).await?.is_none() => Err(Error::Refused {

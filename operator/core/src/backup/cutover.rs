@@ -23,7 +23,8 @@ impl Pass<'_> {
             targets: inputs.sources(),
             goal,
             token: token.unwrap_or_default(),
-            leave_source_running: request.is_some_and(|it| it.step == CutoverStep::FinishRunning),
+            leave_source_running: request
+                .is_some_and(|request| request.step == CutoverStep::FinishRunning),
         });
     }
 

@@ -41,7 +41,10 @@ impl Planner<'_> {
     pub(super) fn record_bootstrap(&mut self) {
         let observation = self.ctx.observation;
         let cluster = &observation.cluster;
-        let hash = cluster.bootstrap.as_ref().and_then(|it| it.hash.as_ref());
+        let hash = cluster
+            .bootstrap
+            .as_ref()
+            .and_then(|facts| facts.hash.as_ref());
         if hash.is_none() || !restore::had_view(self.ctx) {
             return;
         }

@@ -220,7 +220,10 @@ impl ActiveSpec {
             self.derive();
         }
         // The author of an invalid edit relies on `Retain` too, and a deletion cannot be undone.
-        if let Some(valid) = self.validated.as_mut().filter(|it| !it.storage.retain)
+        if let Some(valid) = self
+            .validated
+            .as_mut()
+            .filter(|valid| !valid.storage.retain)
             && resource.spec.storage.deletion_policy == Deletion::Retain
         {
             valid.storage.retain = true;

@@ -37,7 +37,10 @@ where
         list.map_or(std::slice::from_ref(document), Vec::as_slice)
     });
     let kind = K::kind(&());
-    let found: Vec<Value> = objects.filter(|it| it["kind"] == *kind).cloned().collect();
+    let found: Vec<Value> = objects
+        .filter(|object| object["kind"] == *kind)
+        .cloned()
+        .collect();
     let [mut object] = <[Value; 1]>::try_from(found)
         .map_err(|all| format!("must hold one {kind}, has {}", all.len()))?;
     let crd = json!(K::crd());
