@@ -27,7 +27,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let db = Database::apply(&env.cluster, &env.namespace, manifest).await?;
     db.wait_for_relays().await?;
     let certificates = db.target().await?.tls;
-    // The replica becomes the standby in the first failover, so only it is never the primary.
+    // The faults strike the first primary and its standby, so the client's host stays up.
     let spared = host_of(db.cluster, &db.replica().await?)?.node();
     let client = DefaultClient::start(&db, Address::Relay, &spared, SETTINGS).await?;
     client.wait_for_acks(WRITES).await?;
