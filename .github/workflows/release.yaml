@@ -14,7 +14,7 @@ jobs:
     if: github.event_name == 'push'
     uses: ./.github/workflows/nightly.yaml
 
-  # Natively, because jemalloc and ring need a C compiler for the target.
+  # Natively, because jemalloc and AWS-LC need a C compiler for the target.
   compile:
     strategy:
       fail-fast: false

@@ -75,7 +75,7 @@ pub fn output(command: &mut Command) -> Result<String> {
 }
 
 /// Whether `cargo run` sets this variable for the program it runs. Passed on to another cargo, it
-/// would rerun the build scripts that watch it (ring's). `e2e/dist/src/cargo.rs` has a copy.
+/// would rerun the build scripts that watch it (AWS-LC's). `e2e/dist/src/cargo.rs` has a copy.
 fn is_set_by_cargo(name: &str) -> bool {
     let prefixes = ["CARGO_MANIFEST_", "CARGO_PKG_", "CARGO_BIN_"];
     let names = [

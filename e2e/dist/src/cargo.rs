@@ -86,7 +86,7 @@ impl Workspace {
 /// A `cargo` command that runs in this clone.
 ///
 /// The variables that `cargo run` set for this process are removed: build scripts that watch them
-/// (ring's) would otherwise run again on every build.
+/// (AWS-LC's) would otherwise run again on every build.
 pub fn command() -> std::process::Command {
     let mut command = std::process::Command::new("cargo");
     command.current_dir(repository());

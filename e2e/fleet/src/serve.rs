@@ -195,13 +195,8 @@ fn identity(member: &Member) -> Result<TlsAcceptor> {
     let chain = CertificateDer::pem_slice_iter(member.certificate.as_bytes());
     let chain = chain.collect::<Result<Vec<_>, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(member.key.as_bytes())?;
-    #[expect(deprecated, reason = "ring is the only TLS provider")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider))
-            .build()?;
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build()?;
+    let mut config = ServerConfig::builder()
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, key)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];

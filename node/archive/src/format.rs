@@ -8,7 +8,7 @@ pub mod record;
 
 pub use keys::Keys;
 
-use ring::digest::{Context, Digest, SHA256};
+use aws_lc_rs::digest::{Context, Digest, SHA256};
 use standby_core::{Epoch, Index, Position};
 
 /// The version of all objects.

@@ -1,6 +1,6 @@
 //! The SHA-256 checksum that etcd appends to a database to make it a snapshot.
 
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use crate::error::Error;
 use crate::limits::CHECKSUM_READ_BYTES;

@@ -2,7 +2,6 @@
 
 pub mod certificate;
 pub mod expiry;
-mod key_exchange;
 mod lenient;
 mod mismatch;
 mod pem;
@@ -13,11 +12,10 @@ mod trust;
 mod verifier;
 mod version_1;
 
-pub use key_exchange::ServerConfigs;
 pub use lenient::{LenientLeaf, readable};
 pub use mismatch::{Expected, TLS_HANDSHAKE, warn_of_mismatch};
 pub use pem::{PemError, PemFile};
-pub use provider::{client_builder, provider, ring_provider, server_builder};
+pub use provider::{ServerConfigs, client_builder, server_builder};
 pub use remedy::{handshake_remedy, log_failed_handshake};
 pub use trust::{Guarded, Trust};
 pub use verifier::{CONTROL_IDENTITIES, ClientVerifier, NODE_IDENTITY};

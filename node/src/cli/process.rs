@@ -9,8 +9,6 @@ pub(super) fn prepare() {
     abort_on_panic();
     disable_huge_pages();
     raise_file_limit();
-    // reqwest selects no provider by itself. This fails only if one is installed already.
-    let _ = standby_interface::tls::ring_provider().install_default();
 }
 
 /// Aborts the process when any thread panics, so that a partly working node cannot appear healthy.

@@ -137,15 +137,7 @@ impl Certificates {
     fn trusting(&self) -> anyhow::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.own.0.as_bytes())?)?;
-        #[expect(deprecated, reason = "ring is the only TLS provider")]
-        let mut provider = rustls::crypto::ring::default_provider();
-        // rustls would send a key share only for P-384, which nodes avoid.
-        provider
-            .kx_groups
-            .sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
-        Ok(ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots))
+        Ok(ClientConfig::builder().with_root_certificates(roots))
     }
 
     /// Client TLS settings for the node `name`, without a client certificate.

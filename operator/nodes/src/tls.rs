@@ -99,10 +99,9 @@ impl OperatorTls {
 }
 
 /// The operator's cryptography.
-#[expect(deprecated, reason = "ring is the only TLS provider")]
 pub fn provider() -> Arc<CryptoProvider> {
-    let mut provider = rustls::crypto::ring::default_provider();
-    // rustls would prefer P-384, which is much slower, and which nodes do not offer to us.
-    provider.kx_groups = vec![rustls::crypto::ring::kx_group::X25519];
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    // A post-quantum handshake exceeds one packet, and would hang on a path that drops large ones.
+    provider.kx_groups = vec![rustls::crypto::aws_lc_rs::kx_group::X25519];
     Arc::new(provider)
 }

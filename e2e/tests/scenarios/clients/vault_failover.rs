@@ -141,9 +141,6 @@ impl Server {
             .stdin(Stdio::null())
             .stdout(Stdio::null());
         let log = file.with_extension("log");
-        // reqwest selects no provider by itself. This fails only if one is installed already.
-        #[expect(deprecated, reason = "ring is the only TLS provider")]
-        let _ = rustls::crypto::ring::default_provider().install_default();
         let client = reqwest::Client::builder().no_proxy();
         Ok(Self {
             process: spawn_logged(&mut command, &log)?,

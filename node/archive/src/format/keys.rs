@@ -1,7 +1,7 @@
 //! Encryption keys. Objects name their key, so old keys keep reading while a new one writes.
 
-use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
 use crate::error::{Error, Result};
 use crate::files::{Files, value};

@@ -1,10 +1,10 @@
 //! The envelope of log objects and of the parts of base backups: compression, encryption and a
 //! checksum. Objects are small, so each is checked whole before any of it is used.
 
+use aws_lc_rs::aead::{Aad, Nonce};
+use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
 use bytes::{Buf as _, BufMut as _, Bytes};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status};
-use ring::aead::{Aad, Nonce};
-use ring::rand::{SecureRandom as _, SystemRandom};
 use standby_control::archive::WRONG_KEY;
 use standby_interface::LEVEL_MAX;
 

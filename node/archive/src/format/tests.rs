@@ -219,7 +219,7 @@ proptest! {
 
 /// Encrypts as 0.9.0 did, whose key was the file's bytes without surrounding ASCII whitespace.
 fn sealed_with_undecoded(file: &[u8], payload: &[u8]) -> Bytes {
-    use ring::{aead, hkdf};
+    use aws_lc_rs::{aead, hkdf};
     let mut header = sealed(payload, &keys(&[("k", "x")]).unwrap()).to_vec();
     header.truncate(header.len() - payload.len() - 16 - checksum("", &[]).as_ref().len());
     let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, &header[header.len() - 32..]);

@@ -47,14 +47,10 @@ fn public_roots() -> RootCertStore {
 }
 
 fn verifying(roots: RootCertStore, pinned: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
-    let provider = Arc::new(standby_interface::tls::provider());
     let roots = Arc::new(roots);
-    let chains =
-        WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-    let chains = chains.build().map_err(Error::configuration)?;
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(Error::configuration)?
+    let chains = WebPkiServerVerifier::builder(Arc::clone(&roots)).build();
+    let chains = chains.map_err(Error::configuration)?;
+    Ok(ClientConfig::builder()
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Verifier {
             chains,

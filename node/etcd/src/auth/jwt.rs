@@ -116,8 +116,10 @@ fn keys(
         Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => {
             let secret = private.filter(|secret| !secret.is_empty());
             let secret = secret.ok_or("priv-key must name a file with the shared secret")?;
-            let signing = SigningKey::Secret(EncodingKey::from_secret(secret));
-            return Ok((Some(signing), DecodingKey::from_secret(secret)));
+            let unusable = |why| format!("priv-key: {why}");
+            let signing = EncodingKey::from_secret(secret).map_err(unusable)?;
+            let verifying = DecodingKey::from_secret(secret).map_err(unusable)?;
+            return Ok((Some(SigningKey::Secret(signing)), verifying));
         }
         Algorithm::RS256 => SignatureScheme::RSA_PKCS1_SHA256,
         Algorithm::RS384 => SignatureScheme::RSA_PKCS1_SHA384,
@@ -128,13 +130,15 @@ fn keys(
         Algorithm::ES256 => SignatureScheme::ECDSA_NISTP256_SHA256,
         Algorithm::ES384 => SignatureScheme::ECDSA_NISTP384_SHA384,
         Algorithm::EdDSA => SignatureScheme::ED25519,
+        _ => return Err(format!("sign-method must be {METHODS}")),
     };
     let mut signing = None;
     let mut public = public.map(text_or_binary);
     if let Some(pem) = private.map(text_or_binary) {
         let unusable = || format!("priv-key is not a PEM private key for {algorithm:?}");
         let key = PrivateKeyDer::from_pem_slice(&pem).map_err(|_| unusable())?;
-        let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| unusable())?;
+        let key =
+            rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).map_err(|_| unusable())?;
         let signer = key.choose_scheme(&[scheme]).ok_or_else(unusable)?;
         signing = Some(SigningKey::Private(signer.into()));
         public = public.or_else(|| {

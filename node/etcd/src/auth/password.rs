@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ring::hmac;
 use standby_interface::Limit;
 use tokio::sync::Semaphore;
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::RootCertStore;
+use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::danger::ClientCertVerifier;
@@ -13,12 +14,11 @@ use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
 use super::lenient::readable;
-use super::provider::provider;
 use super::version_1::Version1;
 
 /// The usable private keys.
 const KEY_TYPES: &str =
-    "the key must be RSA with 2048 to 4096 bits, P-256, P-384, P-521 or Ed25519";
+    "the key must be RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519";
 
 pub(super) const NO_CERTIFICATE: &str = "no PEM certificate found";
 
@@ -115,7 +115,7 @@ impl PemFile {
     /// This certificate chain with its private key.
     pub fn with_key(&self, key: &Self) -> Result<CertifiedKey, PemError> {
         let chain = self.certificates()?;
-        let signer = provider().key_provider.load_private_key(key.private_key()?);
+        let signer = any_supported_type(&key.private_key()?);
         let signer = signer.map_err(|error| key.error(format_args!("{error}: {KEY_TYPES}")))?;
         let pair = CertifiedKey::new(chain, signer);
         let matches = if let Some(old) = Version1::parse(&pair.cert[0]) {
@@ -142,5 +142,5 @@ impl PemFile {
 }
 
 pub(super) fn trusting(roots: RootCertStore) -> ClientCertVerifierBuilder {
-    WebPkiClientVerifier::builder_with_provider(roots.into(), provider().into())
+    WebPkiClientVerifier::builder(roots.into())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Seek as _, Write};
 
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 use roaring::RoaringTreemap;
 use standby_core::texts::zeo::POS_KEY_ERROR;
 use standby_diagnosis::text::escape;

@@ -84,7 +84,7 @@ impl Client<'_> {
         let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
         let mut roots = RootCertStore::empty();
         roots.add(certificate(self.trusts)).unwrap();
-        let provider = Arc::new(standby_interface::tls::ring_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider);
         let builder = builder.with_protocol_versions(&[self.version]).unwrap();
         let builder = builder.with_root_certificates(roots);
@@ -121,8 +121,8 @@ async fn accept(
 }
 
 #[tokio::test]
-async fn p384_is_used_only_with_a_client_that_has_no_faster_key_exchange() {
-    use rustls::crypto::ring::kx_group::{SECP256R1, SECP384R1, X25519};
+async fn a_client_gets_the_key_exchange_that_it_prefers_without_another_round_trip() {
+    use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
 
     let fixture = Fixture::new();
     let server = fixture.load(STANDALONE).unwrap();
@@ -130,11 +130,12 @@ async fn p384_is_used_only_with_a_client_that_has_no_faster_key_exchange() {
     let ca = CertificateDer::from_pem_slice(fixture.user.own.0.as_bytes());
     roots.add(ca.unwrap()).unwrap();
     for groups in [
-        &[X25519, SECP256R1, SECP384R1][..],
+        &[X25519MLKEM768, X25519, SECP256R1, SECP384R1][..],
+        &[X25519, SECP256R1, SECP384R1],
         &[SECP256R1, SECP384R1],
         &[SECP384R1],
     ] {
-        let mut provider = standby_interface::tls::ring_provider();
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         provider.kx_groups = groups.to_vec();
         let config = ClientConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()

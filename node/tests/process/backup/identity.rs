@@ -33,11 +33,12 @@ async fn serve_with_tls(mock: String, ca_dir: &Path) -> anyhow::Result<String> {
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     std::fs::write(ca_dir.join("ca.crt"), issued.cert.pem())?;
     let key = PrivatePkcs8KeyDer::from(issued.signing_key.serialize_der());
-    let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(standby_interface::tls::provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![issued.cert.der().clone()], key.into())?;
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::aws_lc_rs::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()?
+    .with_no_client_auth()
+    .with_single_cert(vec![issued.cert.der().clone()], key.into())?;
     let acceptor = TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("https://{}", listener.local_addr()?);

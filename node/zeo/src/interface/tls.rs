@@ -27,7 +27,7 @@ pub(super) fn server_config(
     ServerConfigs::build(|provider| {
         let mut config = ServerConfig::builder_with_provider(provider.into())
             .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
+            .expect("rustls supports its default versions")
             .with_client_cert_verifier(verifier.clone())
             .with_cert_resolver(identity.clone());
         // A session resumes without any verification, so it would outlast its certificate and its CA.

@@ -1,4 +1,4 @@
-//! A cluster's CAs and the certificates they issue (ECDSA P-256, using ring). Other sites get their
+//! A cluster's CAs and the certificates they issue (ECDSA P-256). Other sites get their
 //! certificates from a separate feed CA, which no other port trusts.
 //!
 //! Key generation uses system entropy, which makes it the only nondeterministic code in this crate.

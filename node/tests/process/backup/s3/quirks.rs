@@ -143,7 +143,7 @@ fn self_signed(name: &str, from_year: i32, until_year: i32, key: &KeyPair) -> Ce
 
 /// Restores from an empty store that presents `served` and signs with `key`.
 async fn restore_trusting(trusted: &Certificate, served: &Certificate, key: &KeyPair) -> Outcome {
-    let provider = standby_interface::tls::ring_provider();
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     let key = provider.key_provider.load_private_key(key).expect("a key");
     let identity = SingleCertAndKey::from(CertifiedKey::new(vec![served.der().clone()], key));

@@ -212,8 +212,6 @@ impl Server {
                 AzureAuthorizer::new(&key, ACCOUNT).try_authorize(&mut request)?;
             }
         }
-        // This fails only if it is installed already.
-        let _ = standby_interface::tls::ring_provider().install_default();
         let options = object_store::ClientOptions::new().with_allow_http(true);
         let client =
             ReqwestConnector::default().connect(&options.with_no_system_certificates(true))?;

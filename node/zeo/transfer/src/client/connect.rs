@@ -75,16 +75,7 @@ impl Tls {
         for certificate in certificates(ca, "the CA")? {
             roots.add(certificate).map_err(invalid("the CA"))?;
         }
-        #[expect(deprecated, reason = "ring is the only TLS provider")]
-        let mut provider = rustls::crypto::ring::default_provider();
-        // rustls would send a key share only for P-384, which nodes avoid.
-        provider
-            .kx_groups
-            .sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
-        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()
-            .map_err(invalid("the protocol versions"))?
-            .with_root_certificates(roots);
+        let builder = ClientConfig::builder().with_root_certificates(roots);
         let config = match identity {
             Some((chain, key)) => {
                 let chain = certificates(chain, "the client certificate")?;

@@ -8,7 +8,7 @@ use rustls::{
 };
 
 use super::*;
-use crate::tls::{handshake_remedy, provider};
+use crate::tls::handshake_remedy;
 
 /// A file with a certificate and, if a test needs it, the key.
 fn fixture(name: &str) -> Pair {
@@ -28,7 +28,10 @@ fn identity((certificate, key): &Pair) -> Arc<SingleCertAndKey> {
     Arc::new(
         CertifiedKey::new(
             chain,
-            provider().key_provider.load_private_key(key).unwrap(),
+            rustls::crypto::aws_lc_rs::default_provider()
+                .key_provider
+                .load_private_key(key)
+                .unwrap(),
         )
         .into(),
     )
@@ -40,14 +43,16 @@ pub(super) fn handshake(
     version: &'static SupportedProtocolVersion,
 ) -> Result<(), Error> {
     let [verifier, _] = verifiers(&[ca], &[]);
-    let server = ServerConfig::builder_with_provider(provider().into())
-        .with_protocol_versions(&[version])?
-        .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(identity(server));
-    let client = ClientConfig::builder_with_provider(provider().into())
-        .with_protocol_versions(&[version])?
-        .with_root_certificates(file(&ca.0).roots().unwrap())
-        .with_client_cert_resolver(identity(client));
+    let server =
+        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_protocol_versions(&[version])?
+            .with_client_cert_verifier(Arc::new(verifier))
+            .with_cert_resolver(identity(server));
+    let client =
+        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_protocol_versions(&[version])?
+            .with_root_certificates(file(&ca.0).roots().unwrap())
+            .with_client_cert_resolver(identity(client));
     let mut ends: [Connection; 2] = [
         ClientConnection::new(client.into(), "server".try_into().unwrap())?.into(),
         ServerConnection::new(server.into())?.into(),
