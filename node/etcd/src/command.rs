@@ -5,7 +5,6 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 use standby_core::Epoch;
 
-use crate::limits::DELETION_MIN_FREE_BYTES;
 pub use crate::pb::commandpb::Caller;
 use crate::pb::commandpb::auth_change::Change;
 pub use crate::pb::commandpb::command::Command;
@@ -109,19 +108,6 @@ pub fn frees_space(command: &Command) -> bool {
             Some(Change::AddUser(_) | Change::AddRole(_) | Change::GrantPermission(_))
         ),
     }
-}
-
-/// Whether the command may delete keys, and put none. Each deleted key takes a record on disk.
-pub(crate) fn only_deletes(command: &Command) -> bool {
-    use Command::{DeleteRange, RevokeLease, Txn};
-    matches!(command, DeleteRange(_) | RevokeLease(_) | Txn(_)) && frees_space(command)
-}
-
-/// Whether a node with `free_bytes` of disk space must refuse the forwarded `payload`, although it frees space.
-#[must_use]
-pub fn lacks_space_to_delete(payload: &Bytes, free_bytes: u64) -> bool {
-    free_bytes < DELETION_MIN_FREE_BYTES
-        && decode(payload.clone()).is_ok_and(|command| only_deletes(&command))
 }
 
 fn has_puts(txn: &TxnRequest) -> bool {

@@ -38,8 +38,8 @@ pub enum EtcdError {
     NoSpace,
     /// Specific to Standby, because the usual remedy for [`Self::NoSpace`] is to delete keys.
     #[error(
-        "{STANDBY_PREFIX} {SPACE_EXCEEDED}: the disk is too full to record a deletion; expand the volume, \
-         or free space on the disk that it shares"
+        "{STANDBY_PREFIX} {SPACE_EXCEEDED}: the disk is too full to record this deletion; delete fewer keys at \
+         once, expand the volume, or free space on the disk that it shares"
     )]
     NoSpaceToDelete,
     /// Specific to Standby. It contains etcd's text for a full store, which alerts and runbooks search for.

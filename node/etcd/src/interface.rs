@@ -218,6 +218,12 @@ impl Interface for Etcd {
         self.view.is_mirroring()
     }
 
+    fn has_space_for(&self, payload: &Bytes, free_bytes: u64) -> bool {
+        let command = crate::command::decode(payload.clone()).ok();
+        let tombstones = command.and_then(|command| self.view.tombstones(&command, || free_bytes));
+        tombstones.is_none_or(|tombstones| tombstones.fit_beside(0))
+    }
+
     async fn mirror(&self, call: Bytes) -> Option<Bytes> {
         let reply = self.node.get()?.mirror(Call::decode(call).ok()?).await;
         Some(reply.encode_to_vec().into())

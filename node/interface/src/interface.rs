@@ -101,6 +101,11 @@ pub trait Interface: Sized + Send + Sync + 'static {
         false
     }
 
+    /// Whether a nearly full disk with `free_bytes` can take a forwarded command that frees space.
+    fn has_space_for(&self, _payload: &Bytes, _free_bytes: u64) -> bool {
+        true
+    }
+
     /// Answers an encoded call of a mirror, on the server runtime. `None` closes its connection.
     fn mirror(&self, _call: Bytes) -> impl Future<Output = Option<Bytes>> + Send {
         async { None }

@@ -72,7 +72,11 @@ pub struct DriverParts<O> {
     /// Called before this node steps down (V8), so that new client requests are held instead of
     /// refused. Must not block.
     pub hold_clients: Box<dyn Fn() + Send>,
+    pub has_space_for: SpaceCheck,
 }
+
+/// Whether a nearly full disk with so many free bytes can take a forwarded command that frees space.
+type SpaceCheck = Box<dyn Fn(&bytes::Bytes, u64) -> bool + Send>;
 
 /// The driver's timer fired.
 struct Elapsed;

@@ -318,7 +318,7 @@ fn start_threads<I: Interface>(
         shared: Arc::clone(shared),
         servers: servers.clone(),
     };
-    let interface = Arc::clone(interface);
+    let (holder, interface) = (Arc::clone(interface), Arc::clone(interface));
     let driver_task = Driver::new(DriverParts {
         replica: parts.replica,
         inbox,
@@ -334,7 +334,8 @@ fn start_threads<I: Interface>(
         addresses,
         changed,
         retain_bytes: parts.retain_bytes,
-        hold_clients: Box::new(move || interface.hold_requests()),
+        hold_clients: Box::new(move || holder.hold_requests()),
+        has_space_for: Box::new(move |payload, free| interface.has_space_for(payload, free)),
     });
     spawn("log", move || log_thread.run())?;
     spawn("apply", move || apply_thread.run())?;

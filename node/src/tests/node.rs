@@ -283,6 +283,7 @@ fn start_threads(
         changed: watch::Sender::new(0),
         retain_bytes: RETAIN_BYTES,
         hold_clients: Box::new(|| {}),
+        has_space_for: Box::new(|_, _| true),
     });
     tasks.spawn_local(driver_task.without_spinning().run());
     let context = Arc::new(PeerContext {

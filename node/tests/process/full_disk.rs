@@ -3,6 +3,7 @@
 //! A node checks the free bytes before it applies, but not the inodes. So a follower without inodes
 //! gets `ENOSPC` at a predictable point: in a flush, or when it starts a segment.
 
+mod deletions;
 mod runbook;
 
 use standby_testkit::LoopbackCluster;

@@ -24,8 +24,10 @@ pub const MAX_TXN_LEVELS: usize = 32;
 /// The quota used when 0 is configured, and the upper bound of a quota derived from the disk size.
 /// This is etcd's default.
 pub const DEFAULT_QUOTA_BYTES: u64 = 2 * 1024 * 1024 * 1024;
-/// With less free disk space, no key is deleted. No checkpoint fits either, so that would free nothing.
+/// The free disk space that deletions must leave. With less, no checkpoint fits, so they would free nothing.
 pub const DELETION_MIN_FREE_BYTES: u64 = 8 << 20;
+/// The disk space that the deletion of a key takes, in addition to the key.
+pub const TOMBSTONE_BYTES: u64 = 32;
 /// Quota charged for a put in addition to its key and value.
 pub const QUOTA_KEY_OVERHEAD_BYTES: u64 = 256;
 /// Quota charged for a lease.

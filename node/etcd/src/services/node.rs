@@ -86,6 +86,8 @@ struct Shared<R> {
     limits: RequestLimits,
     /// `u64::MAX` means no quota.
     quota_bytes: AtomicU64,
+    /// The disk space that the deletions in flight will take.
+    tombstones_bytes: AtomicU64,
     space_probe: SpaceProbe,
     write_queue: WriteQueue,
     cluster_id: u64,
@@ -131,6 +133,7 @@ impl<R: Replication<Outcome>> Node<R> {
             role: parts.replication.role(),
             replication: parts.replication,
             view: parts.view,
+            tombstones_bytes: AtomicU64::new(0),
             lessor: Lessor::default(),
             clock: parts.clock,
             limits,

@@ -191,14 +191,14 @@ impl EtcdState {
         position: Position,
         group: &mut Group,
     ) -> Result<Outcome, EtcdError> {
-        let mut core = self.shared.core.write();
+        let core = self.shared.core.write();
         if core.mirroring.is_some() && !mirror::permits(&command) {
             return Ok(Outcome::Refused(EtcdError::Mirroring));
         }
         if let Some(refusal) = core.alarms.refusal(&command) {
             return Ok(Outcome::Refused(refusal));
         }
-        let txn = WriteTxn::new(&mut core, &*self.shared.engine, group, self.head);
+        let txn = WriteTxn::new(core, &*self.shared.engine, group, self.head);
         let (outcome, revision) = match command {
             Command::Put(request) => {
                 let (put, revision) = put(txn, request)?;
@@ -226,7 +226,8 @@ impl EtcdState {
                 (Outcome::Compact(compacted), self.head.revision)
             }
             Command::Alarm(request) => {
-                let changed = core.alarms.apply(&request, &mut group.batch);
+                let mut txn = txn;
+                let changed = txn.core.alarms.apply(&request, &mut txn.group.batch);
                 (Outcome::Alarm(changed), self.head.revision)
             }
             Command::Mirror(command) => {
@@ -238,7 +239,7 @@ impl EtcdState {
             }
             Command::Sweep(_) => (Outcome::Swept, self.head.revision),
             Command::Auth(change) => {
-                let outcome = change_auth(&mut self.auth, group, &change)?;
+                let outcome = change_auth(&mut self.auth, txn.group, &change)?;
                 (outcome, self.head.revision)
             }
         };

@@ -34,6 +34,7 @@ mod salvage;
 mod sizes;
 mod snapshot;
 mod space;
+mod tombstones;
 mod txn;
 mod usage;
 mod view;

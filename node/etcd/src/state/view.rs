@@ -124,10 +124,6 @@ impl ReadView {
         matches!(self.shared.engine.layout(), Layout::Segments { .. })
     }
 
-    pub(crate) fn has_space_to_delete(&self) -> bool {
-        self.shared.engine.free_bytes() >= crate::limits::DELETION_MIN_FREE_BYTES
-    }
-
     /// How the process's memory is divided and used.
     #[must_use]
     pub fn memory(&self) -> &Memory {

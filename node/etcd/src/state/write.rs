@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::RwLockWriteGuard;
 use prost::Message as _;
 use standby_store::engine::{Batch, Engine};
 
@@ -74,7 +75,7 @@ impl Group {
 /// The changes of one entry. They all get the revision after `base`; if there are none, the
 /// revision does not advance.
 pub(crate) struct WriteTxn<'a> {
-    pub core: &'a mut Core,
+    pub core: RwLockWriteGuard<'a, Core>,
     engine: &'a dyn Engine,
     pub group: &'a mut Group,
     base: i64,
@@ -88,7 +89,7 @@ pub(crate) struct WriteTxn<'a> {
 
 impl<'a> WriteTxn<'a> {
     pub fn new(
-        core: &'a mut Core,
+        core: RwLockWriteGuard<'a, Core>,
         engine: &'a dyn Engine,
         group: &'a mut Group,
         head: Head,
@@ -295,7 +296,8 @@ impl<'a> WriteTxn<'a> {
             changes: new_records.collect(),
         };
         part.put(records::META_PARTIAL, Bytes::new());
-        self.engine.write(part)?;
+        // On a full disk the write blocks until there is space, and readers must go on.
+        RwLockWriteGuard::unlocked(&mut self.core, || self.engine.write(part))?;
         self.group.is_partly_written = true;
         self.core.cache.trim(0);
         Ok(())
@@ -326,7 +328,7 @@ impl<'a> WriteTxn<'a> {
             let newest = self.newest();
             let memory = &mut self.response_memory;
             let fetch = |rev| fetch(self.engine, rev);
-            let plan = range::plan(self.core, newest, self.compacted, request, memory);
+            let plan = range::plan(&self.core, newest, self.compacted, request, memory);
             match plan.and_then(|plan| plan.finish_pinned(request, &fetch, memory)) {
                 Err(EtcdError::ResponseTooLarge) => self.is_response_dropped = true,
                 response => return response,

@@ -10,7 +10,6 @@ use standby_core::{Index, Micros};
 use standby_interface::ReplicationError;
 
 use super::Driver;
-use crate::interfaces::lacks_space_to_delete;
 use crate::limits::{FORWARD_BATCH_DIVISOR, FORWARD_BATCH_WAIT_MS, SPIN_PAUSE_MS};
 use crate::metrics::meters::ForwardedWrites;
 use crate::replication::admission::check_disk_space;
@@ -130,12 +129,13 @@ impl<O: Send + 'static> Driver<O> {
         let has_capacity = self.pending.has_capacity(disk_bytes);
         let space = check_disk_space(shared, None);
         let mut sizes = Vec::new();
-        // Only etcd forwards commands, and their sender has checked only its own disk.
+        // The sender has checked only its own disk.
+        let has_space_for = &self.parts.has_space_for;
         let admit = |command: &Command| match space {
             Err(ReplicationError::DiskFull {
                 free_bytes,
                 needed_bytes,
-            }) if !command.frees_space || lacks_space_to_delete(&command.payload, free_bytes) => {
+            }) if !command.frees_space || !has_space_for(&command.payload, free_bytes) => {
                 Err(Refusal::DiskFull {
                     free_bytes,
                     needed_bytes,

@@ -45,6 +45,7 @@ fn driver_on(reader: LogReader) -> Driver<()> {
         changed: watch::Sender::new(0),
         retain_bytes: 0,
         hold_clients: Box::new(|| {}),
+        has_space_for: Box::new(|_, _| true),
     })
 }
 

@@ -345,7 +345,7 @@ async fn restarted_etcd_node_serves_reads_with_any_amount_of_free_space() {
             );
         }
         // Later reads wait for a deletion, so it is refused unless it can be applied.
-        let has_space = free_bytes(&disk) >= DELETION_MIN_FREE_BYTES;
+        let has_space = free_bytes(&disk) > DELETION_MIN_FREE_BYTES;
         let is_deleted = reader.delete("doomed", None).await.is_ok();
         assert!(is_deleted || !has_space, "{}", context());
         let count = reader.get("doomed", None).await.unwrap().count();

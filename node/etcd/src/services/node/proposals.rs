@@ -1,5 +1,7 @@
 //! Proposes commands and waits for read barriers, and maps their failures to errors for clients.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use standby_interface::{Replication, ReplicationError, Role};
 use tonic::Status;
 
@@ -9,7 +11,34 @@ use crate::error::EtcdError;
 use crate::services::validate;
 use crate::state::Outcome;
 
+/// Disk space that is counted in `total` until this is dropped.
+struct Reserved<'a> {
+    total: &'a AtomicU64,
+    bytes: u64,
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 impl<R: Replication<Outcome>> Node<R> {
+    /// Reserves the disk space for the command's deletions, if it has any.
+    fn reserve_tombstones(&self, command: &Command) -> Result<Option<Reserved<'_>>, EtcdError> {
+        let view = self.view();
+        let Some(tombstones) = view.tombstones(command, || view.free_disk_bytes()) else {
+            return Ok(None);
+        };
+        let (total, bytes) = (&self.shared.tombstones_bytes, tombstones.bytes);
+        let other_bytes = total.fetch_add(bytes, Ordering::Relaxed);
+        let reserved = Reserved { total, bytes };
+        if !tombstones.fit_beside(other_bytes) {
+            return Err(EtcdError::NoSpaceToDelete);
+        }
+        Ok(Some(reserved))
+    }
+
     /// Whether a switchover is in progress. A request that sees one was admitted before the proxy
     /// began to hold requests, so it must be forwarded like a request of the HA port.
     fn is_switching_over(&self) -> bool {
@@ -28,11 +57,8 @@ impl<R: Replication<Outcome>> Node<R> {
         caller: Option<Caller>,
     ) -> Result<Outcome, EtcdError> {
         let frees_space = command::frees_space(&command);
-        // Each deleted key takes a record. If the disk cannot hold those, all later reads wait for space.
-        let may_delete = command::only_deletes(&command);
-        if may_delete && !self.view().has_space_to_delete() {
-            return Err(EtcdError::NoSpaceToDelete);
-        }
+        let deletion = self.reserve_tombstones(&command)?;
+        let only_deletes = frees_space && deletion.is_some();
         let nests = matches!(&command, Command::Txn(txn) if validate::nests(txn));
         let payload = command::encode_as(command, caller);
         if payload.len() > self.limits().bytes {
@@ -59,7 +85,9 @@ impl<R: Replication<Outcome>> Node<R> {
             Ok((_, outcome)) => Ok(outcome),
             // The entry may still commit, so the error must not imply that nothing happened.
             Err(ReplicationError::Timeout { .. }) => Err(EtcdError::Timeout),
-            Err(ReplicationError::DiskFull { .. }) if may_delete => Err(EtcdError::NoSpaceToDelete),
+            Err(ReplicationError::DiskFull { .. }) if only_deletes => {
+                Err(EtcdError::NoSpaceToDelete)
+            }
             Err(error) => Err(self.client_error(error)),
         }
     }

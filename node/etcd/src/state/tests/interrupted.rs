@@ -31,6 +31,7 @@ struct HookedEngine {
     /// One hook runs before each `get`, in order.
     before_gets: Mutex<VecDeque<Hook>>,
     before_range: Mutex<Option<Hook>>,
+    before_write: Mutex<Option<Hook>>,
     after_resync: Mutex<Option<Hook>>,
     disk_full: AtomicBool,
     backlogged: AtomicBool,
@@ -64,6 +65,7 @@ impl Engine for HookedEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
+        run_hook(&self.before_write);
         self.engine.write(batch)?;
         self.versions.lock().push(self.engine.content());
         Ok(())
@@ -301,6 +303,30 @@ fn crash_between_the_parts_of_a_large_entry_leaves_none_of_it() {
         assert_eq!(m.revision(), revision);
         assert!(restarted.content() == *expected);
     }
+}
+
+#[test]
+fn reads_see_the_old_state_while_a_part_of_a_large_deletion_is_written() {
+    let (mut m, engine) = written();
+    let puts = (0..RECORDS_PER_PART).map(|n| op(Request::RequestPut(put(&n.to_string(), ""))));
+    let large = TxnRequest {
+        success: puts.collect(),
+        ..TxnRequest::default()
+    };
+    m.txn(large).unwrap();
+    let (view, all) = (m.state.view(), i64::from(RECORDS_PER_PART) + 2);
+    let (sender, counted) = std::sync::mpsc::channel();
+    *engine.before_write.lock() = Some(Box::new(move || {
+        assert!(!view.shared.core.is_locked_exclusive());
+        let request = RangeRequest {
+            key: bytes("\0"),
+            range_end: bytes("\0"),
+            ..RangeRequest::default()
+        };
+        sender.send(view.range(&request).unwrap().count).unwrap();
+    }));
+    assert_eq!(m.delete(delete("\0", "\0")).deleted, all);
+    assert_eq!(counted.try_recv(), Ok(all));
 }
 
 /// Returns the number of records that `action` fetches from the engine, up to 10.
