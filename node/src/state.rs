@@ -3,6 +3,7 @@
 
 mod checked;
 pub(crate) mod closed;
+pub(crate) mod older_log;
 pub(crate) mod quarantine;
 pub(crate) mod recovery;
 
@@ -52,11 +53,13 @@ pub(crate) enum Leftovers {
 /// `can_rebuild` means that the log or another node has all the data. Otherwise a damaged state is
 /// left in place, because a partly damaged state is better than none. `flags` applies the same rule
 /// to damage found later. `replays` says whether the log has all entries after a position.
+/// `check_rebuild` is called before a damaged state is replaced, and may refuse that.
 pub(crate) fn open<I: Interface>(
     volume: &Volume,
     options: &I::Options,
     can_rebuild: bool,
     replays: &dyn Fn(Position) -> bool,
+    check_rebuild: &dyn Fn() -> anyhow::Result<()>,
     flags: &EngineFlags,
     leftovers: Leftovers,
 ) -> anyhow::Result<(I, I::Machine)> {
@@ -93,6 +96,7 @@ pub(crate) fn open<I: Interface>(
             opened => return opened,
         },
     };
+    check_rebuild().with_context(|| damage.clone())?;
     let kept_in = quarantine.display();
     tracing::error!(error = %damage, %kept_in, "the state is damaged; starting empty and rebuilding it");
     let taken = Quarantine::of(volume).take_state();
@@ -142,6 +146,7 @@ pub(crate) fn open_offline<I: Interface>(
         options,
         false,
         &|_| false,
+        &|| Ok(()),
         &flags,
         Leftovers::Discard,
     )

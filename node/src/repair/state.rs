@@ -18,7 +18,8 @@ use standby_zeo_store::{Directory, Salvage as ZeoSalvage};
 use crate::advice::{STATE_LOST, STATE_LOST_ADVICE};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
-use crate::state::closed::{Checkpoint, engine_in, read_log};
+use crate::state::closed::{Checkpoint, engine_in, read_log, replay_log};
+use crate::state::older_log::is_log_older;
 use crate::state::quarantine::Quarantine;
 use crate::state::recovery::{continues, covers};
 use crate::state::{Leftovers, forget_damage, is_corruption, open_offline_in, record_damage};
@@ -211,13 +212,21 @@ impl StoppedVolume<'_> {
         let log = self.log;
         let checkpoint = Checkpoint::read(dir, self.interface, &|_| false);
         let stored = checkpoint.map(|checkpoint| checkpoint.applied.index);
-        let can_recreate = dir == self.volume.engine_dir() && covers(log, stored);
+        let seems_covered = dir == self.volume.engine_dir() && covers(log, stored);
+        let (blob_dir, limit) = (self.settings.blob_dir(), self.settings.etcd.memory_limit);
+        let is_log_older = seems_covered
+            && log.damaged.is_none()
+            && is_log_older(self.volume, self.interface, blob_dir, limit)?;
+        let can_recreate = seems_covered && !is_log_older;
         let is_log_whole = can_recreate && log.damaged.is_none() && log.last != Position::START;
         // The files are examined before the state is opened, because that truncates a damaged journal.
         let damaged = match self.interface {
             _ if is_log_whole => None,
-            InterfaceName::Etcd => self.salvage_etcd(dir, stored)?,
-            InterfaceName::Zeo => self.salvage_zeo(dir)?,
+            InterfaceName::Etcd => self.salvage_etcd(
+                dir,
+                is_log_older || stored.unwrap_or_default() < log.base.index,
+            )?,
+            InterfaceName::Zeo => self.salvage_zeo(dir, is_log_older)?,
         };
         if let Some(Damaged { state, reached }) = damaged {
             let is_in_log = can_recreate && reached.is_some_and(|index| index <= log.last.index);
@@ -266,16 +275,16 @@ impl StoppedVolume<'_> {
         salvaged.is_ok_and(|salvaged| salvaged.is_lossless() && salvaged.highest >= applied.index)
     }
 
-    /// Plans the salvage of the etcd state in `dir`, whose checkpoint is at the index `stored`. Returns
-    /// `None` if it is intact.
-    fn salvage_etcd(&self, dir: &Path, stored: Option<Index>) -> anyhow::Result<Option<Damaged>> {
+    /// Plans the salvage of the etcd state in `dir`. Returns `None` if it is intact. `is_outdated` means
+    /// that the segments may have records after the checkpoint which the log lacks.
+    fn salvage_etcd(&self, dir: &Path, is_outdated: bool) -> anyhow::Result<Option<Damaged>> {
         let replays = |applied| self.replays(applied);
         let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
         let limit = self.settings.etcd.memory_limit;
         let plan = |remains| EtcdSalvage::plan(remains, &replays, self.log.base, &log, limit);
-        if stored.unwrap_or_default() < self.log.base.index {
-            // The log was released up to a later checkpoint, whose records the segments may have.
-            let salvage = plan(Remains::read_outdated(dir, HOT_KEYS_FROM)?)?;
+        if is_outdated {
+            let remains = Remains::read_outdated(dir, HOT_KEYS_FROM)?;
+            let salvage = EtcdSalvage::plan(remains, &|_| false, self.log.base, &log, limit)?;
             if salvage.applied.is_none() && salvage.has_keys() {
                 return Ok(Some(self.damaged_etcd(salvage)));
             }
@@ -323,9 +332,15 @@ impl StoppedVolume<'_> {
     }
 
     /// Plans the salvage of the ZEO state in `dir`. Returns `None` if its index and stages are intact.
-    fn salvage_zeo(&self, dir: &Path) -> anyhow::Result<Option<Damaged>> {
+    fn salvage_zeo(&self, dir: &Path, is_log_older: bool) -> anyhow::Result<Option<Damaged>> {
         let log = |after, visit: &mut dyn FnMut(Entry)| read_log(self.volume, after, visit);
-        let salvage = match ZeoSalvage::plan(dir, self.settings.blob_dir(), self.log.base, &log) {
+        let salvage = match ZeoSalvage::plan(
+            dir,
+            self.settings.blob_dir(),
+            self.log.base,
+            &log,
+            is_log_older,
+        ) {
             Ok(Some(salvage)) => salvage,
             Ok(None) => return Ok(None),
             Err(error) if error.is_corruption() => {
@@ -432,13 +447,7 @@ impl State {
         let (_interface, mut state) =
             open_offline_in::<Etcd>(volume, &dir, &settings.etcd, Leftovers::Discard)?;
         if let Some(position) = self.jumps_to {
-            let mut replayed = Ok(0);
-            read_log(volume, self.applied, &mut |entry| {
-                if replayed.is_ok() {
-                    replayed = state.replay(&[entry]);
-                }
-            })?;
-            replayed.context("cannot replay the log")?;
+            replay_log(volume, &mut state, self.applied)?;
             let jump = Some(Jump {
                 entries: JUMP_ENTRIES,
                 highest_mark: 0,

@@ -17,6 +17,7 @@ use crate::advice::{LIVE_COPY_ADVICE, SALVAGE_ADVICE};
 use crate::config::{Config, InterfaceName};
 use crate::disk_watch::retry_while_disk_full;
 use crate::state::closed::{Checkpoint, read_log};
+use crate::state::older_log::is_log_older;
 use crate::state::{self, EngineFlags, Leftovers, recovery};
 
 /// What a start knows before it has changed the log or the state.
@@ -46,8 +47,18 @@ impl Opening<'_> {
         let suffices = |applied| log.base != Position::START && replays(applied);
         let checkpoint = Checkpoint::read(&volume.engine_dir(), config.interface, &suffices);
         let stored = checkpoint.as_ref().map(|found| found.applied.index);
+        let has_other_copy = config.never_promote || recovery::has_peer(self.view, self.node);
         let can_rebuild =
-            config.never_promote || recovery::is_rebuildable(log, stored, self.view, self.node);
+            has_other_copy || (log.damaged.is_none() && recovery::covers(log, stored));
+        let check_rebuild = || {
+            let blob_dir = config.zeo.blob_dir.as_deref();
+            ensure!(
+                has_other_copy
+                    || !is_log_older(volume, config.interface, blob_dir, config.memory_limit)?,
+                "the state has later writes than the log; {SALVAGE_ADVICE}. {LIVE_COPY_ADVICE}"
+            );
+            Ok(())
+        };
         let mut leftovers = Leftovers::Keep;
         if let Some(checkpoint) = checkpoint {
             leftovers = self.admit(checkpoint.applied)?;
@@ -58,8 +69,17 @@ impl Opening<'_> {
             // Such a log continues no state.
             self.admit(log.last)?;
         }
-        let open =
-            |leftovers| state::open::<I>(volume, options, can_rebuild, &replays, flags, leftovers);
+        let open = |leftovers| {
+            state::open::<I>(
+                volume,
+                options,
+                can_rebuild,
+                &replays,
+                &check_rebuild,
+                flags,
+                leftovers,
+            )
+        };
         let (interface, state) = open(leftovers)?;
         if self.admit(state.applied())? == Leftovers::Discard && leftovers == Leftovers::Keep {
             // Only opening the state has shown that the log continues it.

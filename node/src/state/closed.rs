@@ -3,9 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
 use bytes::Bytes;
 use standby_core::{Entry, Position};
-use standby_etcd::state::Salvage as EtcdSalvage;
+use standby_etcd::state::{EtcdState, Salvage as EtcdSalvage};
+use standby_interface::StateMachine as _;
 use standby_store::disk::DirectoryDisk;
 use standby_store::engine::FjallEngine;
 use standby_store::log::Log;
@@ -72,4 +74,19 @@ pub(crate) fn read_log(
         Ok(())
     });
     read.map(drop).map_err(io::Error::other)
+}
+
+/// Applies each readable log entry after the position `after` to `state`.
+pub(crate) fn replay_log(
+    volume: &Volume,
+    state: &mut EtcdState,
+    after: Position,
+) -> anyhow::Result<()> {
+    let mut replayed = Ok(0);
+    read_log(volume, after, &mut |entry| {
+        if replayed.is_ok() {
+            replayed = state.replay(&[entry]);
+        }
+    })?;
+    replayed.map(drop).context("cannot replay the log")
 }

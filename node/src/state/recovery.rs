@@ -26,17 +26,11 @@ pub fn covers(log: &Recovered, stored: Option<Index>) -> bool {
     log.base == Position::START && stored <= Some(log.last.index)
 }
 
-/// Whether a lost state that has reached `stored` could be rebuilt, from the log or from another complete
-/// node. After a salvage, the view still lists this node under its former volume ID.
-pub fn is_rebuildable(
-    log: &Recovered,
-    stored: Option<Index>,
-    view: Option<&View>,
-    own: &NodeId,
-) -> bool {
+/// Whether another node is complete. After a salvage, the view still lists this node under its former
+/// volume ID.
+pub fn has_peer(view: Option<&View>, own: &NodeId) -> bool {
     let is_another = |node: &NodeId| node.volume != own.volume && node.name != own.name;
-    let has_peer = |view: &View| !is_standalone(view) && view.complete.iter().any(is_another);
-    (log.damaged.is_none() && covers(log, stored)) || view.is_some_and(has_peer)
+    view.is_some_and(|view| !is_standalone(view) && view.complete.iter().any(is_another))
 }
 
 fn is_standalone(view: &View) -> bool {

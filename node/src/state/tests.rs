@@ -41,6 +41,7 @@ fn opened(volume: &Volume, can_rebuild: bool) -> anyhow::Result<(EtcdState, bool
         &options,
         can_rebuild,
         &|_| false,
+        &|| Ok(()),
         &flags,
         Leftovers::Discard,
     )?;
@@ -122,6 +123,7 @@ fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() 
             &options,
             false,
             &replays,
+            &|| Ok(()),
             &flags,
             Leftovers::Discard,
         );

@@ -66,6 +66,19 @@ impl Salvage {
         records::decode_position(checkpoint)
     }
 
+    /// The revision of the last record in `dir`, if the engine there may have lost its position.
+    pub fn revision_without_position(dir: &Path) -> io::Result<Option<i64>> {
+        let hot = records::HOT_KEYS_FROM;
+        if !FjallEngine::exists(dir) || Remains::has_latest(dir, hot, records::META_APPLIED)? {
+            return Ok(None);
+        }
+        let mut last = None;
+        for pair in Remains::read_outdated(dir, hot)?.pairs() {
+            last = last.max(records::record_rev(&pair?.0));
+        }
+        Ok(last.map(|rev| rev.main))
+    }
+
     /// Whether any record is left.
     pub fn has_keys(&self) -> bool {
         self.keys.has_any

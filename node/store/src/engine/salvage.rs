@@ -47,6 +47,16 @@ impl Remains {
         Self::read_with(dir, hot_keys_from, AfterBreak::Keep, Some(gap))
     }
 
+    /// Whether the engine in `dir` has the hot `key`, and no damage may have taken a later value of it.
+    pub fn has_latest(dir: &Path, hot_keys_from: &'static [u8], key: &[u8]) -> io::Result<bool> {
+        let Ok(Some(database)) = directory::current(dir) else {
+            return Ok(false);
+        };
+        let store = SalvagedStore::read(&database, hot_keys_from, AfterBreak::Keep)?;
+        let is_key = |pair: io::Result<Pair>| pair.is_ok_and(|(found, _)| found == key);
+        Ok(!store.gaps.iter().any(|gap| gap.touches(key)) && store.pairs().any(is_key))
+    }
+
     fn read_with(
         dir: &Path,
         hot_keys_from: &'static [u8],

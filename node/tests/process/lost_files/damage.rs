@@ -177,6 +177,11 @@ impl Files {
                 self.shorten_newest(Log, rng.random_range(1..4_000));
                 "the last checkpoint is missing, and the log is short".to_owned()
             }
+            (13, _) => {
+                self.take_part(Log, &older[moment]);
+                self.take_part(Index, &Self::default());
+                format!("the index is missing, and the log is from moment {moment}")
+            }
             _ => self.damage_file(rng, part, &older[moment]),
         }
     }

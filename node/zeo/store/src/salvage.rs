@@ -108,13 +108,27 @@ impl Salvage {
         std::fs::read_dir(dir.join("records")).is_ok_and(|mut files| files.next().is_some())
     }
 
+    /// Whether the index in `dir` may have lost its position, and the record files have a transaction
+    /// that `log` lacks. The log must begin with the first entry.
+    pub fn is_ahead_of_log(dir: &Path, blob_dir: Option<&Path>, log: ReadLog<'_>) -> Result<bool> {
+        let index = dir.join("index");
+        if !Self::has_record_files(dir) || Remains::has_latest(&index, HOT_KEYS_FROM, META)? {
+            return Ok(false);
+        }
+        let logged = Logged::read(&Meta::default(), log)?.last;
+        let files = Directory::open(dir, blob_dir)?;
+        let stored = Records::examine(&files, Tid::MAX, &BTreeMap::new())?.last;
+        Ok(stored > logged)
+    }
+
     /// Examines the store in `dir`, whose log begins after `base`. Returns `None` if its index and
-    /// its stages are intact.
+    /// its stages are intact. `is_ahead_of_log` is the result of [`Salvage::is_ahead_of_log`].
     pub fn plan(
         dir: &Path,
         blob_dir: Option<&Path>,
         base: Position,
         log: ReadLog<'_>,
+        is_ahead_of_log: bool,
     ) -> Result<Option<Self>> {
         let index_dir = dir.join("index");
         if !FjallEngine::exists(&index_dir) {
@@ -139,7 +153,7 @@ impl Salvage {
         let inventory = Inventory::take(&files, &meta, &listed)?;
         let has_moved =
             inventory.may_have_moved_records() && !are_replayed(&files, &inventory, &meta, log)?;
-        let is_reached = stored.is_some() && meta.applied.index >= base.index;
+        let is_reached = stored.is_some() && meta.applied.index >= base.index && !is_ahead_of_log;
         let logged = if has_moved && is_reached && remains.gaps.is_empty() {
             Some(Logged::read(&meta, log)?)
         } else {

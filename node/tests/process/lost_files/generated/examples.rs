@@ -3,6 +3,7 @@
 use super::*;
 
 for_each_interface!(state_without_any_other_file_is_salvaged);
+for_each_interface!(older_log_with_the_first_entry_does_not_replace_a_state_without_its_index);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_put_does_not_replace_the_damaged_one_after_it() {
@@ -142,6 +143,38 @@ async fn padded_record_file_does_not_prevent_a_later_salvage() {
     let repaired = case.check_repaired::<Zeo>(&volume, volume.repair()).await;
     let (_, recovered) = repaired.expect("the loss is reported");
     assert!(recovered.contains(&(KEYS - 1)));
+}
+
+async fn older_log_with_the_first_entry_does_not_replace_a_state_without_its_index<S: Subject>() {
+    let mut history = S::generate(&mut StdRng::seed_from_u64(0));
+    let all = history.states.len() - 1;
+    history.moments.push(Moment {
+        released: 0,
+        applied: all / 2,
+        logged: all / 2,
+    });
+    history.stop(usize::MAX);
+    let lose_index: [fn(&mut Files); 2] = [
+        |files| files.take_part(Part::Index, &Files::default()),
+        |files| {
+            for (path, bytes) in &mut files.contents {
+                if Part::of(path) == Part::Index {
+                    bytes.clear();
+                }
+            }
+        },
+    ];
+    for lose_index in lose_index {
+        for (is_log_older, ending) in [(true, Ending::Approved), (false, Ending::Exact)] {
+            let case = Case::new::<S>(&history, |files, older| {
+                lose_index(files);
+                if is_log_older {
+                    files.take_part(Part::Log, &older[0]);
+                }
+            });
+            assert_eq!(case.check::<S>().await, Ok((ending, case.keys.clone())));
+        }
+    }
 }
 
 async fn state_without_any_other_file_is_salvaged<S: Subject>() {

@@ -114,7 +114,7 @@ fn an_index_that_is_rebuilt_after_a_pack_has_the_same_revisions() {
     drop(state);
     std::fs::remove_file(dir.join("index/1/keyspaces/2/current")).unwrap();
 
-    let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()));
+    let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()), false);
     let salvage = salvage.unwrap().expect("the index is damaged");
     assert_eq!(salvage.applied, Some(applied));
     assert!(salvage.losses.concat().contains("may be back"));
@@ -146,7 +146,7 @@ fn no_index_is_rebuilt_without_a_file_that_is_later_than_the_pack() {
     files.sort();
     std::fs::remove_file(&files[files.len() / 2]).unwrap();
 
-    let salvage = Salvage::plan(root.path(), None, applied, &|_, _| Ok(()));
+    let salvage = Salvage::plan(root.path(), None, applied, &|_, _| Ok(()), false);
     let error = salvage.err().expect("a file is missing");
     assert!(error.to_string().contains("short or missing"), "{error}");
 }
@@ -180,7 +180,7 @@ fn a_short_file_during_a_rewrite_keeps_the_history_after_a_logged_pack() {
             later.cloned().for_each(visit);
             Ok(())
         };
-        let salvage = Salvage::plan(&dir, None, applied, &log);
+        let salvage = Salvage::plan(&dir, None, applied, &log, false);
         let salvage = salvage.unwrap().expect("a file is short");
         let losses = salvage.losses.concat();
         assert_eq!(losses.contains("all history"), !is_logged, "{losses}");
@@ -222,7 +222,7 @@ fn an_index_is_rebuilt_around_a_damaged_frame() {
         bytes[at.unwrap() - back] ^= 0x40;
         std::fs::write(&file, &bytes).unwrap();
 
-        let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()));
+        let salvage = Salvage::plan(&dir, None, applied, &|_, _| Ok(()), false);
         let salvage = salvage.unwrap().expect("the index is damaged");
         assert!(
             salvage.losses.concat().contains(loss),
