@@ -116,6 +116,7 @@ notApplicable:
       - e2e/TestRestoreCompactionRevBump
       - e2e/TestBreakConsistentIndexNewerThanSnapshot
       - e2e/TestEtctlutlMigrate
+      - e2e/TestForceNewCluster_BackendConsistentIndexAheadOfWAL
   - reason: upgrades from or downgrades to another release of etcd
     tests:
       - e2e/TestDowngradeUpgradeClusterOf1
@@ -150,6 +151,7 @@ notApplicable:
       - e2e/TestEtcdPeerNameAuth
       - e2e/TestEtcdPeerLocalAddr
       - e2e/TestInPlaceRecovery
+      - e2e/TestPeerStreamReadTimeout
   - reason: tests etcd's configuration file, or its flags for raft, bbolt or the v2 store
     tests:
       - e2e/TestEtcdExampleConfig

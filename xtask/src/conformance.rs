@@ -14,7 +14,7 @@ const WITHOUT_BUILD: [&str; 5] = ["--node", "--stock", "--list", "--help", "-h"]
 
 #[derive(Subcommand)]
 pub enum Suite {
-    /// The tests of etcd 3.7.3, Kubernetes, Cilium and Vitess: [--json FILE] [--only TEXTS].
+    /// The tests of etcd 3.7.5, Kubernetes, Cilium and Vitess: [--json FILE] [--only TEXTS].
     Etcd(Forwarded),
     /// The suites of ZEO 6.3 and ZODB 6.5: [--json FILE] [--encoding E] [--group G] [--test TEXT].
     Zeo(Forwarded),

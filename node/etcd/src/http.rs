@@ -12,8 +12,8 @@ use tonic::body::Body;
 use crate::health::{Check, HealthSource};
 
 /// The etcd version reported to clients, which parse it.
-pub const ETCD_VERSION: &str = "3.7.3";
-/// The cluster and storage version that etcd 3.7.3 reports.
+pub const ETCD_VERSION: &str = "3.7.5";
+/// The cluster and storage version that etcd 3.7.5 reports.
 pub const ETCD_CLUSTER_VERSION: &str = "3.7.0";
 
 /// The paths, each with those below it.

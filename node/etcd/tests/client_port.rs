@@ -97,7 +97,7 @@ async fn http_and_grpc_share_the_plain_port() {
     let response = get(tcp(&server.url).await, "/version").await;
     assert!(response.starts_with("HTTP/1.1 200 OK"), "{response}");
     assert!(
-        response.ends_with(r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#)
+        response.ends_with(r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#)
     );
     let response = get(tcp(&server.url).await, "/readyz?verbose").await;
     assert!(response.contains("[+]linearizable_read ok"), "{response}");

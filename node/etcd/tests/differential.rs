@@ -1,4 +1,4 @@
-//! Runs the same random steps against a real etcd 3.7.3 and against Standby. Every response field,
+//! Runs the same random steps against a real etcd 3.7.5 and against Standby. Every response field,
 //! error code and error message must match, except for the header's cluster ID, member ID and term,
 //! server-chosen lease IDs, and remaining TTLs. Runs with an even seed have no such IDs, and also
 //! compare `HashKV`.

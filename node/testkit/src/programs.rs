@@ -7,7 +7,7 @@ use standby_e2e_base::go::modules::{ETCD, Module};
 pub use standby_e2e_base::go::modules::{ETCD_3_5, ETCD_3_6, KINE, S3_SERVER};
 use standby_e2e_base::progress::Progress;
 
-/// Names an etcd 3.7.3 binary to use instead of building one.
+/// Names an etcd 3.7.5 binary to use instead of building one.
 const BINARY_VARIABLE: &str = "STANDBY_ETCD_BINARY";
 
 /// Returns the path of the etcd binary, building it if it is not cached.

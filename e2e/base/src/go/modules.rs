@@ -18,10 +18,10 @@ pub struct Module {
 }
 
 const STRIPPED: &str = "-s -w";
-const KUBE_FLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.1 \
+const KUBE_FLAGS: &str = "-s -w -X k8s.io/component-base/version.gitVersion=v1.37.4 \
     -X k8s.io/component-base/version.gitMajor=1 -X k8s.io/component-base/version.gitMinor=37";
 const CONTAINERD_FLAGS: &str =
-    "-s -w -X github.com/containerd/containerd/v2/version.Version=v2.4.2";
+    "-s -w -X github.com/containerd/containerd/v2/version.Version=v2.4.4";
 
 /// The modules of a local Kubernetes, smallest first so that build errors show early.
 pub const MODULES: &[Module] = &[
@@ -33,7 +33,7 @@ pub const MODULES: &[Module] = &[
     },
     Module {
         directory: "runc",
-        title: "runc 1.5.2",
+        title: "runc 1.6.1",
         programs: &[("runc", "github.com/opencontainers/runc")],
         cgo: true,
         tags: "seccomp urfave_cli_no_docs netgo osusergo",
@@ -62,7 +62,7 @@ pub const MODULES: &[Module] = &[
     ETCD,
     Module {
         directory: "containerd",
-        title: "containerd 2.4.2",
+        title: "containerd 2.4.4",
         programs: &[
             (
                 "containerd",
@@ -80,7 +80,7 @@ pub const MODULES: &[Module] = &[
     },
     Module {
         directory: "kube",
-        title: "Kubernetes 1.37.1",
+        title: "Kubernetes 1.37.4",
         programs: &[("kube", ".")],
         links: &[
             "kube-apiserver",
@@ -101,7 +101,7 @@ pub const MODULES: &[Module] = &[
     },
     Module {
         directory: "netpol",
-        title: "kube-network-policies 0.8.0",
+        title: "kube-network-policies 1.2.0",
         programs: &[("netpol", ".")],
         ..DEFAULTS
     },
@@ -113,7 +113,7 @@ pub const MODULES: &[Module] = &[
     },
     Module {
         directory: "helm",
-        title: "Helm 4.3.1",
+        title: "Helm 4.3.3",
         programs: &[("helm", "helm.sh/helm/v4/cmd/helm")],
         ..DEFAULTS
     },
@@ -130,7 +130,7 @@ impl Module {
 /// The etcd that Standby is compared with, and its tools.
 pub const ETCD: Module = Module {
     directory: "etcd",
-    title: "etcd 3.7.3",
+    title: "etcd 3.7.5",
     programs: &[
         ("etcd", "go.etcd.io/etcd/server/v3"),
         ("etcdctl", "go.etcd.io/etcd/etcdctl/v3"),
@@ -274,7 +274,7 @@ pub const LOCAL_PATH: Module = Module {
 /// The S3 server of the tests and the benchmark of backups.
 pub const S3_SERVER: Module = Module {
     directory: "s3",
-    title: "versitygw 1.8.0",
+    title: "versitygw 1.12.0",
     programs: &[("versitygw", "github.com/versity/versitygw/cmd/versitygw")],
     ..DEFAULTS
 };
@@ -282,7 +282,7 @@ pub const S3_SERVER: Module = Module {
 /// cert-manager's controllers, without its webhook.
 pub const CERT_MANAGER: Module = Module {
     directory: "certmanager",
-    title: "cert-manager 1.21.3",
+    title: "cert-manager 1.21.4",
     programs: &[("cert-manager", ".")],
     ..DEFAULTS
 };
@@ -306,7 +306,7 @@ pub const WATCHERS: Module = Module {
 /// Velero, the init container of its restores, and its plugin for S3.
 pub const VELERO: Module = Module {
     directory: "velero",
-    title: "Velero 1.18.3",
+    title: "Velero 1.18.5",
     programs: &[
         ("velero", "github.com/vmware-tanzu/velero/cmd/velero"),
         (

@@ -61,7 +61,7 @@ async fn healthy_node_responds_like_etcd() {
         ("/readyz/non_learner", "ok\n"),
         (
             "/version",
-            r#"{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}"#,
+            r#"{"etcdserver":"3.7.5","etcdcluster":"3.7.0","storage":"3.7.0"}"#,
         ),
     ];
     for (url, body) in expected {

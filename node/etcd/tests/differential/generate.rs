@@ -225,7 +225,7 @@ impl Generator {
     fn whole_txn(&mut self) -> Txn {
         let mut txn = self.txn(NESTING);
         if has_unbounded_delete(&txn) {
-            // etcd 3.7.3 misses the overlap of an open-ended deletion with a put, and panics if
+            // etcd 3.7.5 misses the overlap of an open-ended deletion with a put, and panics if
             // that put keeps the value or lease of the deleted key.
             clear_ignore_flags(&mut txn);
         }
