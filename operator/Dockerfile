@@ -3,7 +3,7 @@
 #   docker build -f operator/Dockerfile -t standby-operator .
 
 # This stage is the same in both Dockerfiles, so the second build takes it from the cache.
-FROM rust:1.100-bookworm AS build
+FROM rust:1.100-trixie AS build
 # `demo` compiles sooner, for trying Standby. Its images are not for production or benchmarks.
 ARG PROFILE=release
 WORKDIR /src

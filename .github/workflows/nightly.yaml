@@ -27,7 +27,15 @@ jobs:
         with:
           cache: full
           programs: "true"
-      # The local Kubernetes and the power-loss test need root.
+      # The manual's examples of clients.
+      - uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: "26"
+      # The local Kubernetes and the power-loss test need root. This tier compiles the pinned Kubernetes.
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask test --full --keep-going --shard ${{ matrix.shard }}/6
       - name: Return the caches to the runner
         if: always()
@@ -55,7 +63,7 @@ jobs:
       - uses: ./.github/actions/setup
         with:
           cache: fuzz
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: node/fuzz/corpus
           key: corpus-${{ github.run_id }}

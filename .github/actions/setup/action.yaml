@@ -6,7 +6,7 @@ inputs:
     description: The name of the cache. Jobs that compile the same things share one.
     required: true
   programs:
-    description: Whether the job runs Go programs or the local Kubernetes.
+    description: Whether the job runs Go programs, Python or the local Kubernetes.
     default: "false"
 
 runs:
@@ -29,10 +29,14 @@ runs:
         go-version: "1.27"
         cache: false
     - if: inputs.programs == 'true'
+      uses: actions/setup-python@v7
+      with:
+        python-version-file: .python-version
+    - if: inputs.programs == 'true'
       uses: mamba-org/setup-micromamba@v3
     # Kubernetes, etcd and Helm, and the dependencies of the images.
     - if: inputs.programs == 'true'
-      uses: actions/cache@v5
+      uses: actions/cache@v6
       with:
         path: |
           ~/.cache/standby/bin
