@@ -296,7 +296,7 @@ impl<'a> Database<'a> {
             let slices = slices.map_err(|error| error.to_string())?.items;
             let addresses: Vec<String> = slices
                 .into_iter()
-                .flat_map(|slice| slice.endpoints)
+                .flat_map(|slice| slice.endpoints.unwrap_or_default())
                 .filter(|end| {
                     end.conditions
                         .as_ref()

@@ -166,7 +166,7 @@ impl Kubernetes {
             limit,
             async || {
                 let deployment = api.get(name).await.map_err(|error| error.to_string())?;
-                let wanted = deployment.spec.and_then(|spec| spec.replicas).unwrap_or(1);
+                let wanted = deployment.spec.replicas.unwrap_or(1);
                 let status = deployment.status.unwrap_or_default();
                 let fresh = status.observed_generation == deployment.metadata.generation;
                 match status.ready_replicas.unwrap_or(0) {

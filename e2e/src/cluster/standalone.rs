@@ -115,16 +115,16 @@ impl ControlPlane {
     pub async fn kubeconfig_of(&self, namespace: &str, account: &str) -> Result<PathBuf> {
         let accounts: Api<ServiceAccount> = self.api.objects(namespace);
         let request = TokenRequest {
-            spec: TokenRequestSpec {
+            spec: Some(TokenRequestSpec {
                 expiration_seconds: Some(TOKEN_SECONDS),
                 ..TokenRequestSpec::default()
-            },
+            }),
             ..TokenRequest::default()
         };
         let response = accounts
             .create_token_request(account, &PostParams::default(), &request)
             .await?;
-        let token = response.status.map_or_default(|status| status.token);
+        let token = response.status.and_then(|status| status.token);
         let document = json!({
             "apiVersion": "v1",
             "kind": "Config",

@@ -39,6 +39,7 @@ pub async fn forget_vanished_endpoints(
         let listed: BTreeSet<String> = slice
             .endpoints
             .into_iter()
+            .flatten()
             .flat_map(|endpoint| endpoint.addresses)
             .collect();
         for address in known.difference(&listed) {

@@ -137,7 +137,10 @@ impl Certificates {
     fn trusting(&self) -> anyhow::Result<ConfigBuilder<ClientConfig, WantsClientCert>> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.ca.own.0.as_bytes())?)?;
-        Ok(ClientConfig::builder().with_root_certificates(roots))
+        let provider = rustls::crypto::aws_lc_rs::default_provider();
+        let builder = ClientConfig::builder_with_provider(provider.into())
+            .with_safe_default_protocol_versions()?;
+        Ok(builder.with_root_certificates(roots))
     }
 
     /// Client TLS settings for the node `name`, without a client certificate.

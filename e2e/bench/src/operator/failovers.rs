@@ -163,7 +163,9 @@ impl Failovers {
         // The slice holds the primary or is empty.
         let target = slice
             .endpoints
-            .first()
+            .iter()
+            .flatten()
+            .next()
             .and_then(|endpoint| endpoint.target_ref.as_ref());
         let pod = target.and_then(|target| target.name.clone());
         if let (Some(steps), Some(pod)) = (self.steps.get_mut(&key), pod)

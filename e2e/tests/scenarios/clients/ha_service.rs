@@ -84,7 +84,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 async fn wait_for_endpoints(db: &Database<'_>, mut expected: Vec<String>) -> Result<()> {
     expected.sort();
     let check = |slice: &EndpointSlice| {
-        let endpoints = slice.endpoints.iter();
+        let endpoints = slice.endpoints.iter().flatten();
         let mut pods: Vec<String> = endpoints
             .filter(|endpoint| {
                 endpoint

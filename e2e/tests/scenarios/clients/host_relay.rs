@@ -96,7 +96,10 @@ async fn update(db: &Database<'_>) -> Result<()> {
                 .list(&of_relay)
                 .await
                 .map_err(|error| error.to_string())?;
-            let endpoints = slices.items.into_iter().flat_map(|slice| slice.endpoints);
+            let endpoints = slices
+                .items
+                .into_iter()
+                .flat_map(|slice| slice.endpoints.unwrap_or_default());
             let hosts: BTreeSet<String> = endpoints
                 .filter(|endpoint| {
                     endpoint

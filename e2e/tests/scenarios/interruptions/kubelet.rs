@@ -112,7 +112,7 @@ impl<'a> Kubelet<'a> {
         while let Some(change) = changes.next().await {
             match change? {
                 Change::Pod(event) => match *event {
-                    Event::Apply(pod) | Event::InitApply(pod) => self.sync(pod).await?,
+                    Event::Apply(pod) | Event::InitApply(pod) => Box::pin(self.sync(pod)).await?,
                     Event::Delete(pod) => self.stop(&pod).await?,
                     Event::Init | Event::InitDone => {}
                 },
@@ -120,7 +120,7 @@ impl<'a> Kubelet<'a> {
                     Event::Apply(pvc) if pvc.status.as_ref().is_some_and(is_pending) => {
                         // The pod may be older than its PVC.
                         if let Some(pod) = self.pods().get_opt(&pvc.name_any()).await? {
-                            self.sync(pod).await?;
+                            Box::pin(self.sync(pod)).await?;
                         }
                     }
                     Event::Delete(pvc) => self.record_deletion("PVC", &pvc),
@@ -164,7 +164,7 @@ impl<'a> Kubelet<'a> {
         }
         // Within the minute, the kubelet would have seen every change to a pod.
         for pod in self.pods().list(&ListParams::default()).await? {
-            self.sync(pod).await?;
+            Box::pin(self.sync(pod)).await?;
         }
         // The operator also reads the times in the managed fields, so they are cleared.
         let backdate = Patch::Merge(json!({"metadata": {

@@ -32,7 +32,9 @@ impl Credentials {
         for authority in CertificateDer::pem_slice_iter(self.authorities.as_bytes()) {
             roots.add(authority?)?;
         }
-        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).build()?;
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let verifier =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build()?;
         let certificate = CertificateDer::from_pem_slice(other.certificate.as_bytes())?;
         let outcome = verifier.verify_client_cert(&certificate, &[], UnixTime::now());
         Ok(outcome.is_ok())

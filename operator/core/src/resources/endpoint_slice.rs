@@ -171,10 +171,16 @@ pub fn forwarding(
         }),
         ..endpoint
     };
+    let draining = slice_with(draining).endpoints.into_iter().flatten();
+    let endpoints = slice.endpoints.get_or_insert_default();
+    endpoints.extend(draining.map(terminating));
     slice
-        .endpoints
-        .extend(slice_with(draining).endpoints.into_iter().map(terminating));
-    slice
+}
+
+/// The endpoints of `slice`, whose list is optional.
+#[must_use]
+pub fn listed(slice: &EndpointSlice) -> &[Endpoint] {
+    slice.endpoints.as_deref().unwrap_or_default()
 }
 
 /// Builds the slice of the Service `NAME-nodes`, from which DNS derives each node's name.
@@ -190,7 +196,7 @@ pub fn nodes(
     // kube-proxy ignores slices with this label, so a change cannot delay that of another Service.
     let labels = slice.metadata.labels.get_or_insert_default();
     labels.insert("service.kubernetes.io/headless".to_owned(), String::new());
-    for endpoint in &mut slice.endpoints {
+    for endpoint in slice.endpoints.iter_mut().flatten() {
         endpoint.hostname = endpoint
             .target_ref
             .as_ref()
@@ -270,10 +276,10 @@ fn relay_slice(
         }),
         ..endpoint(cluster, target)
     };
-    slice.endpoints = (stand_ins.iter())
+    let endpoints = (stand_ins.iter())
         .filter(|stand_in| family(stand_in.target.address) == slice_family)
-        .map(build)
-        .collect();
+        .map(build);
+    slice.endpoints = Some(endpoints.collect());
     slice
 }
 
@@ -339,7 +345,7 @@ fn slice_of<'a>(
             Family::V6 => "IPv6",
         }
         .to_owned(),
-        endpoints,
+        endpoints: Some(endpoints),
         ports: Some(vec![port.build()]),
     }
 }

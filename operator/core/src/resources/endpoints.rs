@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, 
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
 use standby_api::addresses;
 
+use super::endpoint_slice::listed;
 use super::{meta, service};
 use crate::spec::validate::ValidatedCluster;
 
@@ -26,7 +27,7 @@ pub fn nodes(cluster: &ValidatedCluster, slices: &[EndpointSlice]) -> Endpoints 
         })
     };
     let subset = |slice: &EndpointSlice| EndpointSubset {
-        addresses: Some(slice.endpoints.iter().filter_map(address).collect()),
+        addresses: Some(listed(slice).iter().filter_map(address).collect()),
         not_ready_addresses: None,
         ports: Some(vec![EndpointPort {
             name: Some(service::PORT_NAME_CLIENT.to_owned()),
@@ -36,7 +37,7 @@ pub fn nodes(cluster: &ValidatedCluster, slices: &[EndpointSlice]) -> Endpoints 
         }]),
     };
     // The API server rejects a subset without addresses.
-    let used = slices.iter().filter(|slice| !slice.endpoints.is_empty());
+    let used = slices.iter().filter(|slice| !listed(slice).is_empty());
     Endpoints {
         metadata: meta::owned(
             cluster,

@@ -86,7 +86,7 @@ pub fn private_name(cluster: &str) -> String {
 pub fn node_addresses(cluster: &ValidatedCluster, slices: &[EndpointSlice]) -> Option<ConfigMap> {
     on_hosts(cluster)?;
     let port = cluster.profile().read_write_port;
-    let endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
+    let endpoints = slices.iter().flat_map(super::endpoint_slice::listed);
     let lines: Vec<String> = endpoints
         .filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
         .map(|ip| format!("{}:{}\n", SocketAddr::new(ip, port), limits::PORT_PROBE))
@@ -115,7 +115,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
     let name = addresses::relay_name(&cluster.name);
     Some(DaemonSet {
         metadata: meta::owned(cluster, name, labels(cluster)),
-        spec: Some(DaemonSetSpec {
+        spec: DaemonSetSpec {
             selector: network_policy::matching(meta::relay_selector_labels(&cluster.name)),
             min_ready_seconds: None,
             revision_history_limit: Some(1),
@@ -131,7 +131,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
                 metadata: Some(pod_metadata(cluster, relay)),
                 spec: Some(pod_spec(cluster.at(Revision::LastHealthy), relay)),
             },
-        }),
+        },
         status: None,
     })
 }
@@ -140,7 +140,7 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
 /// changed default alone replaces no pod.
 pub fn keep_default_requests(wanted: &mut DaemonSet, mut running: DaemonSet) {
     fn container(daemon_set: &mut DaemonSet) -> Option<&mut Container> {
-        let pod = daemon_set.spec.as_mut()?.template.spec.as_mut()?;
+        let pod = daemon_set.spec.template.spec.as_mut()?;
         pod.containers.first_mut()
     }
     if let Some((new, old)) = container(wanted).zip(container(&mut running))
@@ -165,7 +165,7 @@ pub fn with_named_tolerations(
     }
     let mut named = cluster.at(Revision::LastHealthy).tolerations.clone();
     named.retain(|toleration| toleration.key.as_ref().is_some_and(|key| !key.is_empty()));
-    let pod = daemon_set.spec.as_mut()?.template.spec.as_mut()?;
+    let pod = daemon_set.spec.template.spec.as_mut()?;
     pod.tolerations = Some(named);
     Some(daemon_set)
 }

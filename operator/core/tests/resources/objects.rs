@@ -133,8 +133,7 @@ pub(super) fn targets() -> [Target; 3] {
 }
 
 fn addresses(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str> {
-    slice
-        .endpoints
+    endpoint_slice::listed(slice)
         .iter()
         .map(|endpoint| endpoint.addresses[0].as_str())
         .collect()
@@ -178,14 +177,11 @@ fn read_write_slice_holds_the_primary_or_nothing() {
     let [_, primary, _] = targets();
     let slice = endpoint_slice::read_write(&minimal(), Family::V4, Some(&primary));
     assert_eq!(addresses(&slice), ["10.1.2.1"]);
-    assert!(
-        endpoint_slice::read_write(&minimal(), Family::V4, None)
-            .endpoints
-            .is_empty()
-    );
+    let empty = endpoint_slice::read_write(&minimal(), Family::V4, None);
+    assert_eq!(empty.endpoints, Some(Vec::new()));
     let other = endpoint_slice::read_write(&minimal(), Family::V6, Some(&primary));
     assert!(
-        other.endpoints.is_empty(),
+        addresses(&other).is_empty(),
         "an IPv6 slice takes no IPv4 address"
     );
 }
@@ -227,7 +223,7 @@ fn read_only_slice_falls_back_to_the_primary() {
     assert_eq!(addresses(&slice), ["10.1.2.2"]);
     all[1].readable = false;
     let slice = endpoint_slice::read(&minimal(), Access::ReadOnly, Family::V4, &all);
-    assert!(slice.endpoints.is_empty());
+    assert!(addresses(&slice).is_empty());
 }
 
 #[test]

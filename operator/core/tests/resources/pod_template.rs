@@ -19,7 +19,8 @@ fn node(mut fields: Value) -> Value {
 #[test]
 fn the_overlay_adds_to_the_pod_and_keeps_the_rest() {
     let sidecar = json!({ "name": "agent", "image": "agent:1" });
-    let volume = json!({ "name": "crl", "configMap": { "name": "crl" } });
+    // The field `defaultUser` is newer than Kubernetes 1.34.
+    let volume = json!({ "name": "crl", "configMap": { "name": "crl", "defaultUser": 1_000 } });
     let mount = json!({ "name": "crl", "mountPath": "/etc/crl" });
     let env = json!([
         { "name": "STANDBY_LOG_LEVEL", "value": "debug" },

@@ -34,7 +34,7 @@ pub fn relays(caches: &Caches, key: &Key, is_hibernated: bool, facts: &mut Relay
     }
     facts.hosts = caches.relays.hosts(key);
     let daemon_set = caches.relays.daemon_set(key);
-    let spec = daemon_set.as_ref().and_then(|set| set.spec.as_ref());
+    let spec = daemon_set.as_ref().map(|set| &set.spec);
     let template = spec.and_then(|spec| spec.template.spec.as_ref());
     let pods = caches.relays.pods(key);
     facts.uncovered = pods.map(|pods| uncovered(caches.hosts(), template, &pods));

@@ -3,11 +3,11 @@
 
 use std::fmt::Debug;
 
-use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec};
+use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{
     Container, ContainerStatus, Node, NodeSpec, NodeStatus, PersistentVolumeClaim,
-    PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus, PodTemplateSpec, Service, ServicePort,
-    ServiceSpec, Toleration,
+    PersistentVolumeClaimStatus, Pod, PodSpec, PodStatus, Service, ServicePort, ServiceSpec,
+    Toleration,
 };
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
@@ -138,18 +138,12 @@ fn shrink<T>(mut list: Vec<T>) -> Vec<T> {
 /// Keeps the status, and what selects the hosts.
 impl Prune for DaemonSet {
     fn prune(&mut self) {
-        let pod = self.spec.take().and_then(|spec| spec.template.spec);
-        self.spec = pod.map(|pod| DaemonSetSpec {
-            template: PodTemplateSpec {
-                metadata: None,
-                spec: Some(PodSpec {
-                    affinity: pod.affinity,
-                    node_selector: pod.node_selector,
-                    tolerations: pod.tolerations,
-                    ..PodSpec::default()
-                }),
-            },
-            ..DaemonSetSpec::default()
+        let pod = std::mem::take(&mut self.spec).template.spec;
+        self.spec.template.spec = pod.map(|pod| PodSpec {
+            affinity: pod.affinity,
+            node_selector: pod.node_selector,
+            tolerations: pod.tolerations,
+            ..PodSpec::default()
         });
     }
 }
@@ -168,7 +162,7 @@ impl Prune for EndpointSlice {
             resource_version: self.metadata.resource_version.take(),
             ..ObjectMeta::default()
         };
-        self.endpoints = Vec::new();
+        self.endpoints = None;
         self.ports = None;
     }
 }

@@ -179,7 +179,12 @@ impl RouteLane {
 
     fn urgency_of_fallback(&self, slices: &[EndpointSlice]) -> Urgency {
         match &self.slices {
-            _ if slices.iter().all(|slice| slice.endpoints.is_empty()) => Urgency::Background,
+            _ if slices
+                .iter()
+                .all(|slice| endpoint_slice::listed(slice).is_empty()) =>
+            {
+                Urgency::Background
+            }
             None => Urgency::Takeover,
             Some(written) if *written == digests(slices) => Urgency::Background,
             Some(_) => Urgency::Failover,

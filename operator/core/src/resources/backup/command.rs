@@ -147,7 +147,7 @@ impl Command {
                 secret_name: Some(secret.to_owned()),
                 default_mode: Some(limits::TLS_FILE_MODE),
                 optional: Some(optional),
-                items: None,
+                ..SecretVolumeSource::default()
             }),
             ..Volume::default()
         };

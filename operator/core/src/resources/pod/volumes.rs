@@ -37,7 +37,7 @@ impl SecretMount {
         self.source.items.get_or_insert_default().push(KeyToPath {
             key: key.to_owned(),
             path: path.to_owned(),
-            mode: None,
+            ..KeyToPath::default()
         });
         self
     }

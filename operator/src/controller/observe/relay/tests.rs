@@ -33,7 +33,7 @@ fn every_host_without_a_ready_relay_is_found_with_the_cause() {
         architecture: Some("amd64".into()),
         ..cluster()
     };
-    let template = daemon_set(&cluster).unwrap().spec.unwrap().template.spec;
+    let template = daemon_set(&cluster).unwrap().spec.template.spec;
     let plain = ["covered", "updating", "evicted", "crashed", "quota", "full"];
     let mut hosts = plain
         .map(|name| host(name, ("pool", "web"), "True"))
