@@ -202,8 +202,6 @@ pub const PROBE_CONNECTION_MS: u64 = 5_000;
 pub const ROLE_STREAMS_MAX: usize = 1_024;
 /// Those connections take at most the open file limit divided by this.
 pub const ROLE_STREAMS_FILES_DIVISOR: u64 = 16;
-/// Delay after a failed `accept`, such as when out of file descriptors.
-pub const ACCEPT_RETRY_MS: u64 = 50;
 /// Maximum number of concurrent control sessions: enough for several operator replicas.
 pub const CONTROL_SESSIONS_MAX: usize = 16;
 /// A control session without a command for this long is closed, so that dead connections cannot

@@ -13,12 +13,9 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
-use prometheus::{Encoder as _, Registry, TextEncoder};
+use prometheus::{Registry, TextEncoder};
 use standby_core::compat::ROLE_STREAM_HEADER;
-use standby_interface::{Role, RoleInfo, Slot, Slots, rate_limited};
+use standby_interface::{Role, RoleInfo, Slot, probe_port};
 use standby_relay::report::PING;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -27,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::fallback::watch_fallback;
 pub use self::role_stream::{ReportSources, RoleStreams};
-use crate::limits::{ACCEPT_RETRY_MS, PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
+use crate::limits::{PROBE_CONNECTION_MS, PROBE_CONNECTIONS_MAX};
 use crate::replication::Shared;
 
 #[derive(Clone)]
@@ -56,43 +53,15 @@ pub async fn serve(
             role,
             registry,
         });
-    let slots = Slots::new(PROBE_CONNECTIONS_MAX);
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => return,
-            accepted = accept(&listener, &slots) => accepted,
-        };
-        let Some((stream, slot)) = accepted else {
-            continue;
-        };
-        let router = router.clone();
-        let relays = Arc::clone(&relays);
-        let shutdown = shutdown.clone();
-        // No client authenticates here and requests are short, so any connection may be evicted.
-        let eviction = slot.eviction();
-        tokio::spawn(async move {
-            tokio::select! {
-                () = shutdown.cancelled() => {}
-                () = eviction.cancelled() => {}
-                () = dispatch(stream, slot, router, &relays) => {}
-            }
-        });
-    }
-}
-
-async fn accept(listener: &TcpListener, slots: &Slots) -> Option<(TcpStream, Slot)> {
-    match listener.accept().await {
-        Ok((stream, address)) => Some((stream, slots.acquire(Some(address.ip())).await)),
-        Err(error) => {
-            rate_limited!(tracing::warn!(%error, "cannot accept a probe connection"));
-            tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
-            None
-        }
-    }
+    let serving = probe_port::serve(listener, PROBE_CONNECTIONS_MAX, |stream, slot| {
+        let connection = dispatch(stream, slot, router.clone(), Arc::clone(&relays));
+        shutdown.clone().run_until_cancelled_owned(connection)
+    });
+    shutdown.run_until_cancelled(serving).await;
 }
 
 /// Tells a relay from an HTTP client by the first byte.
-async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: &RoleStreams) {
+async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: Arc<RoleStreams>) {
     let deadline = Instant::now() + Duration::from_millis(PROBE_CONNECTION_MS);
     let mut first = [0];
     if !matches!(
@@ -102,22 +71,9 @@ async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: &RoleSt
         return;
     }
     if first != [PING] {
-        answer(stream, router, deadline).await;
+        probe_port::answer(stream, slot, router, deadline).await;
     } else if let Err(error) = relays.serve(stream, slot).await {
         tracing::debug!(%error, "role stream failed");
-    }
-}
-
-/// Serves one request. Without keep-alive, a single timeout covers the whole connection.
-async fn answer(stream: TcpStream, router: Router, deadline: Instant) {
-    let service = TowerToHyperService::new(router);
-    let mut builder = http1::Builder::new();
-    builder.keep_alive(false).half_close(true);
-    let connection = builder.serve_connection(TokioIo::new(stream), service);
-    match timeout_at(deadline, connection).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "probe connection failed"),
-        Err(_) => tracing::debug!(limit_ms = PROBE_CONNECTION_MS, "probe connection timed out"),
     }
 }
 
@@ -151,10 +107,8 @@ async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
 }
 
 async fn metrics_text(State(probes): State<Probes>) -> Result<String, StatusCode> {
-    let mut text = Vec::new();
-    let encoded = TextEncoder::new().encode(&probes.registry.gather(), &mut text);
-    encoded.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
-    String::from_utf8(text).map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
+    let text = TextEncoder::new().encode_to_string(&probes.registry.gather());
+    text.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! server outage must not get the operator restarted.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
@@ -10,21 +11,14 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use hyper_util::service::TowerToHyperService;
 use parking_lot::Mutex;
 use socket2::{Domain, Socket, Type};
-use standby_slots::Slots;
+use standby_slots::probe_port;
 use tokio::net::TcpListener;
-use tokio::time::timeout;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, warn};
 
-use crate::limits::{
-    HTTP_ACCEPT_RETRY_MS, HTTP_BACKLOG, HTTP_CONNECTION_MS, HTTP_CONNECTIONS_MAX, HTTP_HEADER_MS,
-    ms,
-};
+use crate::limits::{HTTP_BACKLOG, HTTP_CONNECTION_MS, HTTP_CONNECTIONS_MAX, ms};
 use crate::metrics::Metrics;
 
 /// The reasons why this replica is not ready, by topic.
@@ -93,37 +87,12 @@ async fn bind(address: SocketAddr) -> std::io::Result<TcpListener> {
     TcpListener::bind(address).await
 }
 
-/// Accepts a bounded number of concurrent connections. Keep-alive is off and any connection may be
-/// evicted, so that no client can hold a slot that the kubelet's probes need.
-async fn accept(listener: TcpListener, router: Router) {
-    let slots = Slots::new(HTTP_CONNECTIONS_MAX);
-    let service = TowerToHyperService::new(router);
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new())
-        .header_read_timeout(ms(HTTP_HEADER_MS))
-        .keep_alive(false)
-        .half_close(true);
-    loop {
-        let (stream, address) = match listener.accept().await {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                warn!(%error, "failed to accept an HTTP connection");
-                tokio::time::sleep(ms(HTTP_ACCEPT_RETRY_MS)).await;
-                continue;
-            }
-        };
-        let connection = http.serve_connection(TokioIo::new(stream), service.clone());
-        let slot = slots.acquire(Some(address.ip())).await;
-        tokio::spawn(slot.eviction().run_until_cancelled_owned(async move {
-            // The timeout also covers clients that never read the response.
-            match timeout(ms(HTTP_CONNECTION_MS), connection).await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => debug!(%error, "HTTP connection failed"),
-                Err(_) => debug!("HTTP connection timed out"),
-            }
-            drop(slot);
-        }));
-    }
+async fn accept(listener: TcpListener, router: Router) -> Infallible {
+    probe_port::serve(listener, HTTP_CONNECTIONS_MAX, move |stream, slot| {
+        let deadline = Instant::now() + ms(HTTP_CONNECTION_MS);
+        probe_port::answer(stream, slot, router.clone(), deadline)
+    })
+    .await
 }
 
 fn router(readiness: Arc<Readiness>, metrics: Arc<Metrics>) -> Router {

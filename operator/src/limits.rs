@@ -116,12 +116,8 @@ pub const CHANGES_QUEUED_MAX: usize = 1_024;
 
 /// Maximum number of concurrent HTTP connections: the kubelet's two probes, and metrics scrapers.
 pub const HTTP_CONNECTIONS_MAX: usize = 256;
-/// Timeout for reading the headers of an HTTP request.
-pub const HTTP_HEADER_MS: u64 = 5_000;
 /// Maximum lifetime of an HTTP connection. It equals Prometheus' default scrape timeout.
 pub const HTTP_CONNECTION_MS: u64 = 10_000;
-/// Delay after a failed `accept`, for example when the process is out of file descriptors.
-pub const HTTP_ACCEPT_RETRY_MS: u64 = 1_000;
 
 /// Maximum number of worker threads, not counting the heartbeat thread. There is little work, and each
 /// thread retains memory.

@@ -38,7 +38,7 @@ pub const REQUEST_TIMEOUT_MS: u64 = 60_000;
 /// Number of immediate retries of a request.
 pub const REQUEST_RETRIES_MAX: usize = 3;
 /// Number of attempts of a restore to fetch an object from an unreachable store.
-pub const FETCH_ATTEMPTS_MAX: u32 = 40;
+pub const FETCH_ATTEMPTS_MAX: usize = 40;
 /// Pause between those attempts.
 pub const FETCH_RETRY_MS: u64 = 3_000;
 /// Timeout for recording a restore in its source's archive.

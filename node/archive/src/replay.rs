@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use backon::{ConstantBuilder, Retryable as _};
 use futures::{Stream, StreamExt as _, stream};
 use standby_control::archive::{
     ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR,
@@ -34,16 +35,14 @@ fn checked<T>(result: Result<T, MachineError>) -> Result<T> {
 
 /// A short outage of the store must not make a long restore start over.
 async fn retrying<T, F: Future<Output = Result<T>>>(fetch: impl Fn() -> F) -> Result<T> {
-    for _ in 1..FETCH_ATTEMPTS_MAX {
-        let attempt = fetch();
-        match attempt.await {
-            Err(error) if error.reason == STORE_UNREACHABLE => tracing::warn!(%error, "retrying"),
-            done => return done,
-        }
-        tokio::time::sleep(Duration::from_millis(FETCH_RETRY_MS)).await;
-    }
-    let attempt = fetch();
-    attempt.await
+    let pauses = ConstantBuilder::new()
+        .with_delay(Duration::from_millis(FETCH_RETRY_MS))
+        .with_max_times(FETCH_ATTEMPTS_MAX - 1);
+    fetch
+        .retry(pauses)
+        .when(|error| error.reason == STORE_UNREACHABLE)
+        .notify(|error, _| tracing::warn!(%error, "retrying"))
+        .await
 }
 
 /// Runs `fetch` for each item, a few ahead of the consumer.

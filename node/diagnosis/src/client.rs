@@ -26,9 +26,6 @@ pub struct Login {
 /// Why there is no result.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The node is of an earlier release.
-    #[error("the node does not support this command; upgrade it")]
-    Unsupported,
     /// The user is unknown or lacks the root role.
     #[error("{0}")]
     Denied(String),
@@ -71,9 +68,6 @@ pub async fn fetch<T: DeserializeOwned>(
     let request = request.body(Empty::<Bytes>::new()).map_err(broken)?;
     let response = in_time(requests.send_request(request)).await?;
     let (head, mut body) = response.map_err(broken)?.into_parts();
-    if head.status == StatusCode::NOT_FOUND {
-        return Err(Error::Unsupported);
-    }
     let is_denied = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN].contains(&head.status);
     let mut line = Vec::new();
     while let Some(frame) = in_time(body.frame()).await? {

@@ -1,9 +1,9 @@
 //! The HTTP endpoints on etcd's client ports. A response has one JSON [`Message`] on each line, and
 //! ends with a result or an error.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use serde::{Deserialize, Serialize};
 
 use crate::Grouping;
@@ -97,27 +97,18 @@ impl Query {
         let depth = self.grouping.depth;
         let rows = self.rows;
         let millis = self.duration.as_millis();
-        let mut text = format!("depth={depth}&limit={rows}&millis={millis}&prefix=");
-        for byte in &self.grouping.prefix {
-            write!(text, "%{byte:02x}").expect("writing to a String cannot fail");
-        }
-        text
+        let prefix = percent_encode(&self.grouping.prefix, NON_ALPHANUMERIC);
+        format!("depth={depth}&limit={rows}&millis={millis}&prefix={prefix}")
     }
 }
 
 fn percent_decode(text: &str) -> Result<Vec<u8>, String> {
-    let mut bytes = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((&first, after)) = rest.split_first() {
-        let byte;
-        (byte, rest) = match first {
-            b'%' => split_hex(after).ok_or("has a % without two hexadecimal digits")?,
-            b'+' => (b' ', after),
-            _ => (first, after),
-        };
-        bytes.push(byte);
+    // The library would take a malformed escape literally, and so scan another prefix.
+    let mut escapes = text.split('%').skip(1);
+    if escapes.any(|rest| split_hex(rest.as_bytes()).is_none()) {
+        return Err("has a % without two hexadecimal digits".to_owned());
     }
-    Ok(bytes)
+    Ok(percent_decode_str(&text.replace('+', " ")).collect())
 }
 
 #[cfg(test)]

@@ -3,11 +3,11 @@
 
 pub mod budget;
 mod bypasses;
+mod cgroup;
 mod connections;
 mod departures;
 mod interface;
 pub mod limits;
-mod log_limit;
 mod machine;
 mod memory;
 mod port;
@@ -20,13 +20,13 @@ pub mod units;
 mod writer;
 
 pub use bypasses::{Bypasses, KnownRelay, StarvedRelay};
+pub use cgroup::cgroups;
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::{Departure, Departures};
 pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
     OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
-pub use log_limit::LogLimit;
 pub use machine::{
     Conversion, Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine,
 };
@@ -43,5 +43,5 @@ pub use replication::{
     Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
 };
 pub use site_secrets::SiteSecrets;
-pub use standby_slots::{Slot, Slots};
+pub use standby_slots::{LogLimit, Slot, Slots, accept, probe_port, rate_limited};
 pub use writer::{OrderedReplication, ReserveUse, Writer};

@@ -11,10 +11,6 @@ pub const FILES_RESERVED: u64 = 2_048;
 pub const FILES_RESERVED_DIVISOR: u64 = standby_store::limits::ENGINE_FILES_DIVISOR / 4;
 /// One client connection is allowed for each this much of the memory limit.
 pub const MEMORY_PER_CONNECTION_BYTES: u64 = 128 << 10;
-/// The period in which a log line that a client causes is not repeated for the same subject.
-pub const LOG_WINDOW: Duration = Duration::from_secs(10);
-/// The most such lines of one kind in that period.
-pub const LOG_WINDOW_LINES: usize = 16;
 /// Timeout for a client's TLS handshake, and again for its first bytes. It outlasts the 20 s after
 /// which gRPC clients give up. When slots are short, such a connection is evicted sooner.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -5,39 +5,25 @@ use std::sync::Once;
 
 use parking_lot::Mutex;
 
+use crate::cgroups;
+
 /// cgroup v1 reports the absence of a limit as a number near `i64::MAX`.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
 /// The memory limit of this process's cgroup (v1 or v2) in bytes, if it has one.
 #[must_use]
 pub fn cgroup_memory_limit() -> Option<u64> {
-    let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-    cgroup_limit(Path::new("/sys/fs/cgroup"), &membership)
+    cgroup_limit(Path::new("/"))
 }
 
-/// The lowest limit of the process's cgroup and its ancestors; `membership` is the content of
-/// `/proc/self/cgroup`. A container may see its own cgroup at `root` although its path is longer.
-fn cgroup_limit(root: &Path, membership: &str) -> Option<u64> {
-    let lowest = |line: &str| {
-        let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (mount, files): (_, &[&str]) = if controllers.is_empty() {
-            // Above `memory.high`, the kernel stalls the process.
-            (root.to_owned(), &["memory.max", "memory.high"])
-        } else if controllers.split(',').any(|name| name == "memory") {
-            (root.join("memory"), &["memory.limit_in_bytes"])
-        } else {
-            return None;
-        };
-        let groups = Path::new(path.trim_start_matches('/')).ancestors();
-        let paths = groups.flat_map(|group| files.iter().map(|file| group.join(file)));
-        let limits = paths.filter_map(|path| {
-            let text = std::fs::read_to_string(mount.join(path)).ok()?;
-            text.trim().parse::<u64>().ok()
-        });
-        limits.min()
-    };
-    let limit = membership.lines().filter_map(lowest).min();
-    limit.filter(|bytes| *bytes < UNLIMITED_BYTES)
+/// The lowest limit of the process's cgroup and its ancestors.
+fn cgroup_limit(root: &Path) -> Option<u64> {
+    // Above `memory.high`, the kernel stalls the process.
+    let files = ["memory.max", "memory.high", "memory.limit_in_bytes"];
+    let groups = cgroups(root, "memory").into_iter();
+    let paths = groups.flat_map(|group| files.map(|file| group.join(file)));
+    let limits = paths.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse().ok());
+    limits.min().filter(|bytes| *bytes < UNLIMITED_BYTES)
 }
 
 /// The resident memory that the kernel cannot reclaim; `None` without `/proc`.
@@ -46,6 +32,7 @@ pub fn resident_bytes() -> Option<u64> {
     resident_bytes_in(&std::fs::read_to_string("/proc/self/status").ok()?)
 }
 
+/// `procfs` cannot parse this file without the fields about signals, which gVisor omits.
 fn resident_bytes_in(status: &str) -> Option<u64> {
     static WARNING: Once = Once::new();
     let field = |name| status.lines().find_map(|line| line.strip_prefix(name));
@@ -73,15 +60,11 @@ impl SocketMemory {
     /// separately, and a cgroup without a limit may have many other processes.
     #[must_use]
     pub fn of_process() -> Option<Self> {
-        let membership = std::fs::read_to_string("/proc/self/cgroup").ok()?;
-        Self::find(Path::new("/sys/fs/cgroup"), &membership)
+        Self::find(Path::new("/"))
     }
 
-    fn find(root: &Path, membership: &str) -> Option<Self> {
-        let path = membership
-            .lines()
-            .find_map(|line| line.strip_prefix("0::/"))?;
-        let mut groups = [root.join(path), root.to_owned()].into_iter();
+    fn find(root: &Path) -> Option<Self> {
+        let mut groups = cgroups(root, "memory").into_iter();
         let group = groups.find(|group| group.exists())?;
         let limit = std::fs::read_to_string(group.join("memory.max")).ok()?;
         (limit.trim() != "max").then(|| Self {

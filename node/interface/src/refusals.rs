@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use prometheus::{IntCounterVec, Opts, Registry};
 
 use crate::LogLimit;
-use crate::limits::LOG_WINDOW_LINES;
+use standby_slots::LOG_WINDOW_LINES;
 
 /// A limit at which a client is delayed, refused or disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

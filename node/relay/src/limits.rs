@@ -20,7 +20,7 @@ pub const PROBE_PORT_DEFAULT: u16 = 2382;
 
 /// Node addresses that the relay follows. A dual-stack node has two.
 pub const NODES_MAX: usize = 64;
-/// Size of a node's report or readiness response, and of a request to the relay's probe port.
+/// Size of a node's report.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 10;
 /// Concurrent connections to the relay's probe port. A further one evicts an older one.
 pub const PROBE_CONNECTIONS_MAX: usize = 128;
@@ -173,8 +173,6 @@ pub const RECOVERY: RangeInclusive<Duration> = Duration::from_secs(30)..=Duratio
 /// The idle CPU from which a host has enough for its relay.
 pub const RECOVERY_IDLE_MILLICORES: u64 = 100;
 
-/// Pause after a failed `accept`.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a whole connection to the relay's probe port.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which the thread that relays clients shows that it runs.

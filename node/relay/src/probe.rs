@@ -3,26 +3,26 @@
 //! They have a thread of their own. The kubelet restarts a relay that does not answer for a few
 //! seconds, and on a starved CPU, a probe would wait that long behind the clients' traffic.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use axum::Router;
+use axum::http::{StatusCode, Uri, header};
+use axum::routing::get;
 use parking_lot::Mutex;
-use standby_slots::Slots;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::time::{sleep, timeout};
+use standby_slots::probe_port;
+use tokio::net::TcpListener;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use crate::cluster::Access;
-use crate::limits::{
-    ACCEPT_PAUSE, HEARTBEAT_INTERVAL, MESSAGE_BYTES_MAX, PROBE_CONNECTIONS_MAX, PROBE_TIMEOUT,
-    STALLED_AFTER,
-};
+use crate::limits::{HEARTBEAT_INTERVAL, PROBE_CONNECTIONS_MAX, PROBE_TIMEOUT, STALLED_AFTER};
 use crate::state::State;
 
-const OK: &str = "200 OK";
-const UNAVAILABLE: &str = "503 Service Unavailable";
+const OK: StatusCode = StatusCode::OK;
+const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
 
 /// What the probes answer from.
 pub struct Probes {
@@ -68,61 +68,30 @@ impl Probes {
         })
     }
 
-    /// Answers one request per connection.
-    async fn serve(self: Arc<Self>, listener: TcpListener) {
-        let slots = Slots::new(PROBE_CONNECTIONS_MAX);
-        loop {
-            let (stream, address) = match listener.accept().await {
-                Ok(accepted) => accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a probe connection");
-                    sleep(ACCEPT_PAUSE).await;
-                    continue;
-                }
-            };
-            let slot = slots.acquire(Some(address.ip())).await;
-            let probes = Arc::clone(&self);
-            tokio::spawn(async move {
-                let answered = timeout(PROBE_TIMEOUT, probes.answer(stream));
-                // A failure concerns only the caller.
-                let _ = slot.eviction().run_until_cancelled(answered).await;
-            });
-        }
-    }
-
-    async fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
-        let mut lines = BufReader::new((&mut stream).take(MESSAGE_BYTES_MAX as u64)).lines();
-        let request = lines.next_line().await?.unwrap_or_default();
-        // Closing with unread headers would reset the connection.
-        while lines
-            .next_line()
-            .await?
-            .is_some_and(|line| !line.is_empty())
-        {}
-        let (status, body) = self.respond(&request, Instant::now());
-        let response = format!(
-            "HTTP/1.1 {status}\r\nContent-Type: text/plain; version=0.0.4\r\n\
-             Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-            body.len()
-        );
-        stream.write_all(response.as_bytes()).await
+    async fn serve(self: Arc<Self>, listener: TcpListener) -> Infallible {
+        let router = Router::new().fallback(get(move |target: Uri| async move {
+            let (status, body) = self.respond(&target, Instant::now());
+            let kind = [(header::CONTENT_TYPE, prometheus::TEXT_FORMAT)];
+            (status, kind, body)
+        }));
+        probe_port::serve(listener, PROBE_CONNECTIONS_MAX, move |stream, slot| {
+            let deadline = tokio::time::Instant::now() + PROBE_TIMEOUT;
+            probe_port::answer(stream, slot, router.clone(), deadline)
+        })
+        .await
     }
 
     /// Readiness does not depend on a primary: a relay without one must keep getting the
     /// connections that it is there to hold. It depends on reaching any node only with `?nodes`,
     /// because a sidecar's probe must not keep its application from starting.
-    fn respond(&self, request: &str, now: Instant) -> (&'static str, String) {
+    fn respond(&self, target: &Uri, now: Instant) -> (StatusCode, String) {
         let state = &self.state;
-        let Some(target) = request.strip_prefix("GET ") else {
-            return ("400 Bad Request", "only GET is supported\n".to_owned());
-        };
-        let target = target.split(' ').next().unwrap_or_default();
-        if target == "/readyz?nodes"
+        if (target.path(), target.query()) == ("/readyz", Some("nodes"))
             && let Some(cause) = state.unfitness()
         {
             return (UNAVAILABLE, format!("{cause}\n"));
         }
-        match target.split('?').next().unwrap_or_default() {
+        match target.path() {
             "/livez" if now - *self.heartbeat.lock() >= STALLED_AFTER => {
                 (UNAVAILABLE, "no longer relaying\n".to_owned())
             }
@@ -139,7 +108,7 @@ impl Probes {
                 Err(error) => (UNAVAILABLE, format!("{error}\n")),
             },
             _ => (
-                "404 Not Found",
+                StatusCode::NOT_FOUND,
                 "the paths are /livez, /readyz and /metrics\n".to_owned(),
             ),
         }

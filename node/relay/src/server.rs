@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use standby_slots::Slots;
+use standby_slots::{Slots, accept};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -17,8 +17,8 @@ use crate::cluster::Access;
 use crate::connection::Route;
 use crate::kernel::Kernel;
 use crate::limits::{
-    ACCEPT_PAUSE, CPU_CHECK_INTERVAL, FLOW_CHECK_INTERVAL, GRADUAL_STOP_TIMEOUT_MIN_MS,
-    LAST_NOTICE, MEMBER_HOLD_MIN, SHUTDOWN_DELAY,
+    CPU_CHECK_INTERVAL, FLOW_CHECK_INTERVAL, GRADUAL_STOP_TIMEOUT_MIN_MS, LAST_NOTICE,
+    MEMBER_HOLD_MIN, SHUTDOWN_DELAY,
 };
 use crate::metrics::Reason;
 use crate::options::Options;
@@ -181,13 +181,8 @@ impl Clients<'_> {
         }
         loop {
             route.rotation = route.rotation.wrapping_add(1);
-            match listener.accept().await {
-                Ok((client, address)) => self.admit(client, address.ip(), route).await,
-                Err(error) => {
-                    tracing::warn!(%error, "cannot accept a client connection");
-                    sleep(ACCEPT_PAUSE).await;
-                }
-            }
+            let (client, address) = accept("client", || listener.accept()).await;
+            self.admit(client, address.ip(), route).await;
             // A held connection takes more memory than a relayed one. Yielding lets each connection
             // of a burst reach its node before more are accepted.
             tokio::task::yield_now().await;

@@ -6,6 +6,10 @@
 //! client that leaks connections displaces only its own, and identified connections are never closed.
 //! Between two requests, a port can make a connection unidentified again with [`Slot::set_idle`].
 
+mod accept;
+mod log_limit;
+pub mod probe_port;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -17,6 +21,9 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+
+pub use self::accept::accept;
+pub use self::log_limit::{LOG_WINDOW, LOG_WINDOW_LINES, LogLimit};
 
 /// No connection is evicted before this age, so that a client has time to identify itself even if it
 /// shares its address with a flood. It also limits how fast such a flood is accepted.

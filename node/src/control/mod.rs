@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use standby_control::OPERATOR_IDENTITY;
-use standby_interface::{Slot, Slots, rate_limited};
+use standby_interface::{Slot, Slots, accept, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 
 pub use self::mirror::MirrorTarget;
 pub use self::session::{CloseReason, Session};
-use crate::limits::{ACCEPT_RETRY_MS, CONTROL_SESSIONS_MAX, HANDSHAKE_MS, HANDSHAKES_MAX};
+use crate::limits::{CONTROL_SESSIONS_MAX, HANDSHAKE_MS, HANDSHAKES_MAX};
 use crate::tls::{Accepted, Tls, TlsError};
 
 /// The process behind a control port: a node, an archiver or a mirror.
@@ -92,15 +92,8 @@ pub async fn serve(
     let handshakes = Slots::new(HANDSHAKES_MAX);
     let slots = Arc::new(Semaphore::new(CONTROL_SESSIONS_MAX));
     let sessions = TaskTracker::new();
-    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
-        let (stream, address) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                rate_limited!(tracing::warn!(%error, "cannot accept a control connection"));
-                tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
-                continue;
-            }
-        };
+    let next = || accept("control", || listener.accept());
+    while let Some((stream, address)) = shutdown.run_until_cancelled(next()).await {
         let handshake = handshakes.acquire(Some(address.ip())).await;
         let session = Arc::clone(&session);
         let tls = tls.clone();

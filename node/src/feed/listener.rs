@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use standby_core::feed::limits::DIAL_TIMEOUT;
 use standby_core::feed::{Failure, FailureKind};
-use standby_interface::{Slot, Slots};
+use standby_interface::{Slot, Slots, accept};
 use standby_store::volume::FeedSettings;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -17,8 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{FeedContext, source};
 use crate::limits::{
-    ACCEPT_RETRY_MS, FEED_BIND_RETRY_MS, FEED_LINGER_MS, FEED_SUBSCRIBERS_MAX, HANDSHAKES_MAX,
-    PEER_WARNING_EVERY_MS,
+    FEED_BIND_RETRY_MS, FEED_LINGER_MS, FEED_SUBSCRIBERS_MAX, HANDSHAKES_MAX, PEER_WARNING_EVERY_MS,
 };
 use crate::peers::network::Accept;
 use crate::tls::CertifiedSite;
@@ -57,21 +56,14 @@ async fn listen<O: Send + 'static>(context: &Arc<FeedContext<O>>) {
     let subscribers = Arc::new(Semaphore::new(FEED_SUBSCRIBERS_MAX));
     let mut connections = JoinSet::new();
     loop {
-        match Accept::accept(&listener).await {
-            Ok(stream) => {
-                let source = stream.peer_addr().ok().map(|address| address.ip());
-                let slot = slots.acquire(source).await;
-                let context = Arc::clone(context);
-                let subscribers = Arc::clone(&subscribers);
-                connections.spawn(slot.eviction().run_until_cancelled_owned(async move {
-                    serve(&context, stream, &slot, &subscribers).await;
-                }));
-            }
-            Err(error) => {
-                warn(context, &format!("cannot accept a connection: {error}"));
-                sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
-            }
-        }
+        let stream = accept("feed", || Accept::accept(&listener)).await;
+        let source = stream.peer_addr().ok().map(|address| address.ip());
+        let slot = slots.acquire(source).await;
+        let context = Arc::clone(context);
+        let subscribers = Arc::clone(&subscribers);
+        connections.spawn(slot.eviction().run_until_cancelled_owned(async move {
+            serve(&context, stream, &slot, &subscribers).await;
+        }));
         while connections.try_join_next().is_some() {}
     }
 }

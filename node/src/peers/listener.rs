@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Slot, Slots, rate_limited};
+use standby_interface::{Slot, Slots, accept, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::network::Accept;
 use super::{PeerContext, connection};
-use crate::limits::{ACCEPT_RETRY_MS, HANDSHAKE_MS, HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
+use crate::limits::{HANDSHAKE_MS, HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
 use crate::pressure::Endpoints;
 use crate::tls::{Accepted, NODE_IDENTITY, Tls, TlsError};
 
@@ -23,19 +23,8 @@ pub async fn run<O: Send + 'static, A: Accept>(
 ) {
     let handshakes = Slots::new(HANDSHAKES_MAX);
     let slots = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => return,
-            accepted = listener.accept() => accepted,
-        };
-        let stream = match accepted {
-            Ok(stream) => stream,
-            Err(error) => {
-                rate_limited!(tracing::warn!(%error, "cannot accept a peer connection"));
-                tokio::time::sleep(Duration::from_millis(ACCEPT_RETRY_MS)).await;
-                continue;
-            }
-        };
+    let next = || accept("peer", || listener.accept());
+    while let Some(stream) = shutdown.run_until_cancelled(next()).await {
         let endpoints = A::endpoints(&stream);
         let handshake = handshakes
             .acquire(endpoints.map(Endpoints::remote_ip))

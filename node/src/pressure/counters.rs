@@ -1,9 +1,14 @@
-//! Parses the kernel's counters in `/proc` and `/sys/fs/cgroup`. `root` is `/` outside tests.
+//! Reads the kernel's counters in `/proc` and `/sys/fs/cgroup`. `root` is `/` outside tests.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::read_to_string;
 use std::path::Path;
+
+use procfs_core::net::InterfaceDeviceStatus;
+use procfs_core::process::Schedstat;
+use procfs_core::{FromRead as _, Uptime};
+use standby_interface::cgroups;
 
 /// A cgroup's CPU bandwidth limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,39 +20,21 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    /// The lowest limit of the process's cgroup (v1 or v2) and its visible ancestors. A container
-    /// may see its own cgroup at the mount point although its path is longer.
+    /// The lowest limit of the process's cgroup and its visible ancestors.
     pub fn read(root: &Path) -> Option<Self> {
-        let membership = read_to_string(root.join("proc/self/cgroup")).ok()?;
-        let lowest = |line: &str| {
-            let (_hierarchy, rest) = line.split_once(':')?;
-            let (controllers, path) = rest.split_once(':')?;
-            let (mount, files): (_, &[&str]) = if controllers.is_empty() {
-                ("sys/fs/cgroup", &["cpu.max"])
-            } else if controllers.split(',').any(|name| name == "cpu") {
-                (
-                    "sys/fs/cgroup/cpu",
-                    &["cpu.cfs_quota_us", "cpu.cfs_period_us"],
-                )
-            } else {
-                return None;
-            };
-            let groups = Path::new(path.trim_start_matches('/')).ancestors();
-            let quotas =
-                groups.filter_map(|group| Self::of_group(&root.join(mount).join(group), files));
-            quotas.min_by_key(|quota| quota.millicores)
-        };
-        membership.lines().find_map(lowest)
+        let groups = cgroups(root, "cpu");
+        let quotas = groups.iter().filter_map(|group| Self::of_group(group));
+        quotas.min_by_key(|quota| quota.millicores)
     }
 
-    /// Reads one cgroup, whose `files` hold the quota and the period. Returns `None` if it is unlimited,
-    /// which the kernel writes as `max` or `-1`.
-    fn of_group(group: &Path, files: &[&str]) -> Option<Self> {
-        let read = |name: &&str| read_to_string(group.join(name)).unwrap_or_default();
-        let limit = files.iter().map(read).collect::<Vec<_>>().join(" ");
-        let quota_us = number(&limit, 0)?;
-        let period_us = number(&limit, 1)?;
-        let statistics = read(&"cpu.stat");
+    /// Returns `None` if the cgroup is unlimited, which the kernel writes as `max` or `-1`.
+    fn of_group(group: &Path) -> Option<Self> {
+        let read = |name| read_to_string(group.join(name)).unwrap_or_default();
+        // Version 2 has both numbers in the first file, and version 1 has the other two.
+        let files = ["cpu.max", "cpu.cfs_quota_us", "cpu.cfs_period_us"];
+        let limit = files.map(read).join(" ");
+        let (quota_us, period_us) = (number(&limit, 0)?, number(&limit, 1)?);
+        let statistics = read("cpu.stat");
         let mut lines = statistics.lines();
         let periods = lines.find_map(|line| number(line.strip_prefix("nr_throttled ")?, 0));
         Some(Self {
@@ -76,22 +63,20 @@ pub(super) struct CpuCounters {
 
 impl CpuCounters {
     pub fn read(root: &Path) -> Option<Self> {
-        let uptime = read_to_string(root.join("proc/uptime")).ok()?;
-        // Both fields are seconds with two decimals.
-        let idle_centiseconds = number(&uptime.replace('.', ""), 1)?;
+        let uptime = Uptime::from_file(root.join("proc/uptime")).ok()?;
         let tasks = std::fs::read_dir(root.join("proc/self/task")).ok()?;
         let threads = tasks.flatten().filter_map(|task| {
-            let text = read_to_string(task.path().join("schedstat")).ok()?;
+            let statistics = Schedstat::from_file(task.path().join("schedstat")).ok()?;
             let times = ThreadTimes {
-                running_us: number(&text, 0)? / 1_000,
-                waiting_us: number(&text, 1)? / 1_000,
+                running_us: statistics.sum_exec_runtime / 1_000,
+                waiting_us: statistics.run_delay / 1_000,
             };
             Some((task.file_name(), times))
         });
         Some(Self {
             quota: Quota::read(root),
             threads: threads.collect(),
-            host_idle_us: idle_centiseconds.saturating_mul(10_000),
+            host_idle_us: uptime.idle_duration().as_micros().try_into().ok()?,
         })
     }
 }
@@ -105,15 +90,12 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub fn read(root: &Path) -> Self {
-        let text = read_to_string(root.join("proc/self/net/dev")).unwrap_or_default();
-        let sum_of_column = |column| {
-            let devices = text.lines().filter_map(|line| line.split_once(':'));
-            let devices = devices.filter(|(name, _)| name.trim() != "lo");
-            devices.filter_map(|(_, row)| number(row, column)).sum()
-        };
+        let status = InterfaceDeviceStatus::from_file(root.join("proc/self/net/dev"));
+        let mut devices = status.map_or_default(|status| status.0);
+        devices.remove("lo");
         Self {
-            received_bytes: sum_of_column(0),
-            sent_bytes: sum_of_column(8),
+            received_bytes: devices.values().map(|device| device.recv_bytes).sum(),
+            sent_bytes: devices.values().map(|device| device.sent_bytes).sum(),
         }
     }
 }

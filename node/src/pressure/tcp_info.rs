@@ -1,27 +1,10 @@
 //! Reads one connection's `struct tcp_info` through `sock_diag(7)`, as `ss -i` does. Unlike
 //! `getsockopt`, that needs neither unsafe code nor the socket itself.
 
-use std::io::{self, Read as _};
-use std::net::{IpAddr, SocketAddr};
+use std::io;
+use std::net::SocketAddr;
 
-use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpStream;
-
-const AF_INET: u8 = 2;
-const AF_INET6: u8 = 10;
-const AF_NETLINK: i32 = 16;
-const NETLINK_SOCK_DIAG: i32 = 4;
-const SOCK_DIAG_BY_FAMILY: u16 = 20;
-const NLM_F_REQUEST: u16 = 1;
-const IPPROTO_TCP: u8 = 6;
-const TCP_ESTABLISHED: u8 = 1;
-const INET_DIAG_INFO: u16 = 2;
-/// The size of `nlmsghdr`.
-const HEADER_BYTES: usize = 16;
-/// The size of a request: `nlmsghdr` and `inet_diag_req_v2`.
-const REQUEST_BYTES: u32 = 72;
-/// The size of `inet_diag_msg`, which the attributes follow.
-const MESSAGE_BYTES: usize = 72;
 
 /// The two addresses of a TCP connection.
 #[derive(Clone, Copy, Debug)]
@@ -94,94 +77,82 @@ pub struct Sending {
 impl Sending {
     /// Reads the state of an established connection.
     pub fn read(endpoints: Endpoints) -> io::Result<Self> {
-        query(endpoints, |reply| {
-            let info = tcp_info(reply)?;
-            Some(Self {
-                segment_bytes: usize::try_from(word(info, 16)?).ok()?, // tcpi_snd_mss
-                unacknowledged_bytes: word(reply, HEADER_BYTES + 60)?, // idiag_wqueue
-                unanswered: *info.get(2..4)?.iter().max()?, // tcpi_retransmits, tcpi_probes
-                retransmitted: word(info, 100)?,            // tcpi_total_retrans
-            })
-        })
+        query(endpoints).map(|(_, sending)| sending)
     }
 }
 
 /// The counters of an established connection.
 pub(super) fn read(endpoints: Endpoints) -> io::Result<Segments> {
-    query(endpoints, segments)
+    query(endpoints).map(|(segments, _)| segments)
 }
 
-fn query<T>(endpoints: Endpoints, parse: impl FnOnce(&[u8]) -> Option<T>) -> io::Result<T> {
-    if !cfg!(target_os = "linux") {
-        return Err(io::ErrorKind::Unsupported.into());
-    }
-    let protocol = Protocol::from(NETLINK_SOCK_DIAG);
-    let mut socket = Socket::new(Domain::from(AF_NETLINK), Type::DGRAM, Some(protocol))?;
-    // The kernel queues its reply before `send` returns.
-    socket.set_nonblocking(true)?;
-    socket.send(&request(endpoints))?;
-    let mut reply = [0; 4096];
-    let length = socket.read(&mut reply)?;
-    parse(&reply[..length]).ok_or_else(|| io::Error::other("the kernel's reply has no counters"))
+#[cfg(not(target_os = "linux"))]
+fn query(_: Endpoints) -> io::Result<(Segments, Sending)> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
-fn request(Endpoints { local, remote }: Endpoints) -> Vec<u8> {
-    let address = |address: SocketAddr| match address.ip() {
-        IpAddr::V4(ip) => [&ip.octets()[..], &[0; 12]].concat(),
-        IpAddr::V6(ip) => ip.octets().to_vec(),
+#[cfg(target_os = "linux")]
+fn query(Endpoints { local, remote }: Endpoints) -> io::Result<(Segments, Sending)> {
+    use std::io::Read as _;
+
+    use netlink_packet_core::{NLM_F_REQUEST, NetlinkMessage, NetlinkPayload};
+    use netlink_packet_sock_diag::inet::nlas::Nla;
+    use netlink_packet_sock_diag::inet::{ExtensionFlags, InetRequest, SocketId, StateFlags};
+    use netlink_packet_sock_diag::{
+        AF_INET, AF_INET6, AF_NETLINK, IPPROTO_TCP, SockDiagMessage, TCP_ESTABLISHED,
     };
-    let family = if local.is_ipv4() { AF_INET } else { AF_INET6 };
-    [
-        &REQUEST_BYTES.to_ne_bytes()[..],
-        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
-        &NLM_F_REQUEST.to_ne_bytes(),
-        &[0; 8], // sequence number and port ID
-        &[family, IPPROTO_TCP, 1 << (INET_DIAG_INFO - 1), 0],
-        &[0xff; 4], // any state
-        &local.port().to_be_bytes(),
-        &remote.port().to_be_bytes(),
-        &address(local),
-        &address(remote),
-        &[0; 4],    // any interface
-        &[0xff; 8], // no cookie
-    ]
-    .concat()
-}
+    use socket2::{Socket, Type};
 
-fn field<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
-    bytes.get(offset..)?.first_chunk().copied()
-}
+    const NETLINK_SOCK_DIAG: i32 = 4;
 
-fn word(bytes: &[u8], offset: usize) -> Option<u32> {
-    field(bytes, offset).map(u32::from_ne_bytes)
-}
-
-/// The `struct tcp_info` in a reply.
-fn tcp_info(reply: &[u8]) -> Option<&[u8]> {
-    let short = |bytes, offset| field(bytes, offset).map(u16::from_ne_bytes);
+    let mut request = NetlinkMessage::from(SockDiagMessage::InetRequest(InetRequest {
+        family: if local.is_ipv4() { AF_INET } else { AF_INET6 },
+        protocol: IPPROTO_TCP,
+        extensions: ExtensionFlags::INFO,
+        states: StateFlags::all(),
+        socket_id: SocketId {
+            source_address: local.ip(),
+            source_port: local.port(),
+            destination_address: remote.ip(),
+            destination_port: remote.port(),
+            interface_id: 0,
+            cookie: [0xff; 8], // This matches any socket.
+        },
+    }));
+    request.header.flags = NLM_F_REQUEST;
+    request.finalize();
+    let mut bytes = vec![0; request.buffer_len()];
+    request.serialize(&mut bytes);
+    // The kernel queues its reply before `send` returns.
+    let (domain, kind) = (i32::from(AF_NETLINK).into(), Type::DGRAM.nonblocking());
+    let mut socket = Socket::new(domain, kind, Some(NETLINK_SOCK_DIAG.into()))?;
+    socket.send(&bytes)?;
+    let mut buffer = [0; 4096];
+    let length = socket.read(&mut buffer)?;
+    let reply = NetlinkMessage::deserialize(&buffer[..length]).map_err(io::Error::other)?;
     // For a connection that has closed, the kernel may describe the listener instead.
-    if short(reply, 4)? != SOCK_DIAG_BY_FAMILY || *reply.get(HEADER_BYTES + 1)? != TCP_ESTABLISHED {
-        return None;
-    }
-    let mut attributes = reply.get(HEADER_BYTES + MESSAGE_BYTES..)?;
-    loop {
-        let length = usize::from(short(attributes, 0)?);
-        let value = attributes.get(4..length)?;
-        if short(attributes, 2)? == INET_DIAG_INFO {
-            return Some(value);
+    if let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(reply)) = reply.payload
+        && reply.header.state == TCP_ESTABLISHED
+    {
+        for attribute in &reply.nlas {
+            let Nla::TcpInfo(info) = attribute else {
+                continue;
+            };
+            let segments = Segments {
+                sent: info.data_segs_out,
+                retransmitted: info.total_retrans,
+                duplicates: info.dsack_dups,
+                received: info.data_segs_in,
+                out_of_order: info.rcv_ooopack,
+            };
+            let sending = Sending {
+                segment_bytes: info.snd_mss as usize,
+                unacknowledged_bytes: reply.header.send_queue,
+                retransmitted: info.total_retrans,
+                unanswered: info.retransmits.max(info.probes),
+            };
+            return Ok((segments, sending));
         }
-        attributes = attributes.get(length.next_multiple_of(4)..)?;
     }
-}
-
-fn segments(reply: &[u8]) -> Option<Segments> {
-    let info = tcp_info(reply)?;
-    let counter = |offset| word(info, offset);
-    Some(Segments {
-        retransmitted: counter(100)?,            // tcpi_total_retrans
-        received: counter(152)?,                 // tcpi_data_segs_in
-        sent: counter(156)?,                     // tcpi_data_segs_out
-        duplicates: counter(216)?,               // tcpi_dsack_dups, since Linux 4.19
-        out_of_order: counter(224).unwrap_or(0), // tcpi_rcv_ooopack, since Linux 5.4
-    })
+    Err(io::Error::other("the kernel's reply has no counters"))
 }

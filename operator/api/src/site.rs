@@ -36,8 +36,6 @@ pub const CONDITION_REPLICATING: &str = "Replicating";
 /// Condition of a home site with `spec.feed.sites`: every listed site is connected.
 pub const CONDITION_SITES_CONNECTED: &str = "SitesConnected";
 
-/// Maximum length of `spec.feed.sites`.
-pub const SITES_MAX: usize = 8;
 /// Maximum length of a site's name.
 pub const SITE_NAME_LENGTH_MAX: usize = 15;
 /// Maximum length of `spec.replicaOf.endpoints`.

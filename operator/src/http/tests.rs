@@ -4,6 +4,7 @@ use axum::http::Request;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tower::ServiceExt;
 
 async fn get_path(router: Router, path: &str) -> (StatusCode, String) {
@@ -50,7 +51,11 @@ async fn serving(silent: usize) -> (SocketAddr, Vec<TcpStream>) {
 async fn silent_connection_is_closed() {
     let (_, mut silent) = serving(1).await;
     let mut received = Vec::new();
-    let closed = timeout(ms(HTTP_HEADER_MS * 2), silent[0].read_to_end(&mut received)).await;
+    let closed = timeout(
+        probe_port::HEADER_TIMEOUT * 2,
+        silent[0].read_to_end(&mut received),
+    )
+    .await;
     assert!(closed.is_ok(), "the connection is still open");
 }
 

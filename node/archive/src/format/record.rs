@@ -1,8 +1,6 @@
 //! The small objects that describe an archive: a header line with a checksum, and a line of JSON.
 //! They hold no user data and are never encrypted, so listing an archive needs no key.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -89,12 +87,8 @@ pub struct Marker {
 }
 
 fn header(name: &str, version: &str, body: &[u8]) -> String {
-    let mut header = format!("{MAGIC} {version} sha256 ");
-    for byte in checksum(name, &[version.as_bytes(), body]).as_ref() {
-        // Writing to a string cannot fail.
-        let _ = write!(header, "{byte:02x}");
-    }
-    header
+    let checksum = hex::encode(checksum(name, &[version.as_bytes(), body]));
+    format!("{MAGIC} {version} sha256 {checksum}")
 }
 
 /// Encodes the record `name`.

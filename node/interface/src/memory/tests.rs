@@ -1,13 +1,21 @@
 use super::*;
 
-fn limit_of(membership: &str, files: &[(&str, &str)]) -> Option<u64> {
+fn root_with(membership: &str, files: &[(&str, &str)]) -> tempfile::TempDir {
     let root = tempfile::tempdir().expect("a temporary directory");
+    let write = |path: PathBuf, text: &str| {
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("create the directory");
+        std::fs::write(path, text).expect("write the file");
+    };
+    write(root.path().join("proc/self/cgroup"), membership);
     for (path, text) in files {
-        let path = root.path().join(path);
-        std::fs::create_dir_all(path.parent().expect("a parent")).expect("create the cgroup");
-        std::fs::write(path, format!("{text}\n")).expect("write the limit");
+        let path = root.path().join("sys/fs/cgroup").join(path);
+        write(path, &format!("{text}\n"));
     }
-    cgroup_limit(root.path(), membership)
+    root
+}
+
+fn limit_of(membership: &str, files: &[(&str, &str)]) -> Option<u64> {
+    cgroup_limit(root_with(membership, files).path())
 }
 
 #[test]
@@ -28,16 +36,17 @@ fn cgroup_v1_limit_is_found_where_a_container_mounts_it() {
 
 #[test]
 fn sockets_count_only_in_a_limited_cgroup_v2() {
-    let root = tempfile::tempdir().unwrap();
-    let write = |name, text| std::fs::write(root.path().join(name), text).unwrap();
-    let bytes = |membership| SocketMemory::find(root.path(), membership)?.bytes();
-    write("memory.stat", "anon 1\nsock_throttled 2\nsock 4096\n");
-    assert_eq!(bytes("4:memory:/\n0::/\n"), None);
-    write("memory.max", "max\n");
-    assert_eq!(bytes("0::/\n"), None);
-    write("memory.max", "500\n");
-    assert_eq!(bytes("0::/\n"), Some(4_096));
-    assert_eq!(bytes("0::/pod/container\n"), Some(4_096));
+    let bytes = |membership, limit| {
+        let statistics = ("memory.stat", "anon 1\nsock_throttled 2\nsock 4096");
+        let root = root_with(membership, &[statistics, limit]);
+        SocketMemory::find(root.path())?.bytes()
+    };
+    let version_1 = ("memory/memory.limit_in_bytes", "500");
+    assert_eq!(bytes("4:memory:/\n0::/\n", version_1), None);
+    assert_eq!(bytes("0::/\n", ("memory.max", "max")), None);
+    let limit = ("memory.max", "500");
+    assert_eq!(bytes("0::/\n", limit), Some(4_096));
+    assert_eq!(bytes("0::/pod/container\n", limit), Some(4_096));
 }
 
 #[test]

@@ -9,10 +9,10 @@ fn probes() -> Probes {
 
 #[test]
 fn readiness_needs_a_node_only_on_request() {
-    let get = |target| probes().respond(&format!("GET {target} HTTP/1.1"), Instant::now());
-    assert_eq!(get("/readyz").0, "200 OK");
+    let get = |target| probes().respond(&Uri::from_static(target), Instant::now());
+    assert_eq!(get("/readyz").0, OK);
     let (status, body) = get("/readyz?nodes");
-    assert_eq!(status, "503 Service Unavailable");
+    assert_eq!(status, UNAVAILABLE);
     assert_eq!(body, "--nodes does not resolve\n");
 }
 
@@ -20,7 +20,8 @@ fn readiness_needs_a_node_only_on_request() {
 fn liveness_ends_once_the_relaying_thread_has_stalled() {
     let probes = probes();
     let last = *probes.heartbeat.lock();
-    let status_after = |silence| probes.respond("GET /livez HTTP/1.1", last + silence).0;
+    let target = Uri::from_static("/livez");
+    let status_after = |silence| probes.respond(&target, last + silence).0;
     assert_eq!(status_after(STALLED_AFTER / 2), OK);
     assert_eq!(status_after(STALLED_AFTER), UNAVAILABLE);
 }

@@ -34,7 +34,7 @@ pub enum ClientError {
         cause: io::Error,
     },
     /// A certificate, key or server name is unusable.
-    #[error("invalid TLS configuration: {0}")]
+    #[error("{0}")]
     Tls(String),
     /// The connection broke.
     #[error("the connection to the server failed: {0}")]
@@ -112,7 +112,6 @@ pub struct Client {
     last_id: i64,
     replies: HashMap<i64, Result<Value, Exception>>,
     invalidations: VecDeque<Invalidation>,
-    invalidations_dropped: u64,
     /// The received chunks of the blob that is being downloaded.
     blob_chunks: Option<Vec<Bytes>>,
 }
@@ -194,11 +193,6 @@ impl Client {
         }
     }
 
-    /// How many invalidations were dropped because too many were unread.
-    pub fn invalidations_dropped(&self) -> u64 {
-        self.invalidations_dropped
-    }
-
     /// Transfers some bytes and handles the messages that are complete.
     async fn exchange(&mut self) -> Result<(), ClientError> {
         self.transfer().await?;
@@ -265,7 +259,6 @@ impl Client {
                 })?;
                 if self.invalidations.len() == INVALIDATIONS_MAX {
                     self.invalidations.pop_front();
-                    self.invalidations_dropped += 1;
                 }
                 self.invalidations.push_back(invalidation);
             }

@@ -6,7 +6,7 @@
 
 mod subject;
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 use jiff::{SignedDuration, Timestamp};
@@ -306,11 +306,7 @@ impl fmt::Debug for Issued {
 
 /// A secret for the nodes of a site, which reveals nothing about the CA's key that it derives from.
 pub(super) fn site_secret(ca_key_pem: &str) -> String {
-    let digest = Sha256::digest(format!("standby site secret\n{ca_key_pem}"));
-    digest.iter().fold(String::new(), |mut hex, byte| {
-        write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
-        hex
-    })
+    hex::encode(Sha256::digest(format!("standby site secret\n{ca_key_pem}")))
 }
 
 /// The DNS names and IP addresses of a certificate, without duplicates.

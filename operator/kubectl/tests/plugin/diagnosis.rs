@@ -153,7 +153,6 @@ async fn a_failure_names_its_cause() {
         ),
         ("usage", "", 200, &error, 1, "db-3: no "),
         ("usage", "", 200, &unfinished, 1, "without a result"),
-        ("usage", "", 404, &error, 1, "upgrade it"),
         ("usage --node db-9", "", 200, &error, 3, "has no node db-9"),
         ("top", "", 429, &error, 1, "pod is not running"),
     ] {

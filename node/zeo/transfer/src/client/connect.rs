@@ -170,7 +170,6 @@ impl Client {
             last_id: 0,
             replies: HashMap::new(),
             invalidations: VecDeque::new(),
-            invalidations_dropped: 0,
             blob_chunks: None,
         };
         let offered = client.greeting().await.map_err(ClientError::Greeting)?;

@@ -108,12 +108,5 @@ fn normalized_quantities(map: Option<&BTreeMap<String, Quantity>>) -> Value {
 
 fn hash(parts: &BTreeMap<&str, Value>) -> String {
     let text = serde_json::to_vec(parts).expect("strings and numbers always serialize");
-    Sha256::digest(text)
-        .iter()
-        .take(HASH_BYTES)
-        .fold(String::new(), |mut hex, byte| {
-            use std::fmt::Write as _;
-            write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
-            hex
-        })
+    hex::encode(&Sha256::digest(text)[..HASH_BYTES])
 }

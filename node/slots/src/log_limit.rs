@@ -1,11 +1,14 @@
 //! Limits the rate of log lines that clients can cause.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::limits::LOG_WINDOW;
+/// The period in which a log line that a client causes is not repeated for the same subject.
+pub const LOG_WINDOW: Duration = Duration::from_secs(10);
+/// The most such lines of one kind in that period.
+pub const LOG_WINDOW_LINES: usize = 16;
 
 /// Admits one line for each subject in a [`LOG_WINDOW`], up to a total. With a client's host as the
 /// subject, a client that keeps retrying hides no other.
@@ -56,7 +59,7 @@ impl LogLimit {
 #[macro_export]
 macro_rules! rate_limited {
     (per $subject:expr, $log:expr) => {{
-        static LIMIT: $crate::LogLimit = $crate::LogLimit::new($crate::limits::LOG_WINDOW_LINES);
+        static LIMIT: $crate::LogLimit = $crate::LogLimit::new($crate::LOG_WINDOW_LINES);
         if LIMIT.admits($subject) {
             $log;
         }
