@@ -37,7 +37,7 @@ fn etcd(rest: &Forwarded) -> Result<()> {
 }
 
 fn zeo(rest: &Forwarded) -> Result<()> {
-    machine::prepare(Needs::Python)?;
+    machine::prepare(Needs::Build)?;
     let mut runner = Venv::zeo()?.python();
     runner
         .env("PYTHONPATH", cargo::root().join("e2e/zeo/python"))

@@ -79,8 +79,6 @@ const GO_MIN: (u32, u32) = (1, 27);
 pub enum Needs {
     /// Compiling the Rust crates.
     Build,
-    /// Creating Python virtual environments, for the ZEO clients and the lints.
-    Python,
     /// Building Go programs: the tests use a real etcd and Helm.
     Go,
     /// Running the local Kubernetes.
@@ -98,9 +96,6 @@ pub fn prepare(needs: Needs) -> Result<()> {
         required.extend(CLUSTER_PACKAGES);
     }
     install_missing(&required)?;
-    if needs >= Needs::Python && !has_python_venv() {
-        install(&["python3-venv"])?;
-    }
     if needs == Needs::Cluster {
         for module in ["br_netfilter", "loop", "overlay"] {
             // Fails harmlessly where the module is built into the kernel.
@@ -215,13 +210,6 @@ fn unmet_go_requirement() -> Option<String> {
 fn stdout_of(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-fn has_python_venv() -> bool {
-    let output = Command::new("python3")
-        .args(["-c", "import ensurepip"])
-        .output();
-    output.is_ok_and(|output| output.status.success())
 }
 
 fn user_id() -> Option<u32> {

@@ -28,7 +28,7 @@ enum Task {
     /// was lost.
     #[command(
         after_help = "With --local, the demo needs no root or Kubernetes: see `cargo xtask demo --local --help`.\n\
-        STANDBY_PROGRAMS=DIR takes Kubernetes from DIR. By default, micromamba downloads it, or it is compiled."
+        micromamba downloads Kubernetes. STANDBY_PROGRAMS=source compiles it, and STANDBY_PROGRAMS=DIR takes it from DIR."
     )]
     Demo {
         /// The protocol to serve, and the kind of client to run.

@@ -2,9 +2,11 @@
 //! archive. Only the images of [`Profile::Test`] also have shared libraries.
 
 use std::fs::File;
-use std::io::{BufWriter, Read, Write};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
+use object::read::elf::ElfFile64;
+use object::{Architecture, Endianness, Object as _};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -225,14 +227,10 @@ fn write(image: &Image<'_>, archive: &Path) -> Result<()> {
 
 /// The architecture of an ELF binary, as OCI spells it.
 pub(crate) fn architecture(binary: &Path) -> Result<&'static str> {
-    let mut header = Vec::new();
-    File::open(binary)
-        .and_then(|file| file.take(20).read_to_end(&mut header))
-        .map_err(Error::file("read", binary))?;
-    // `e_machine` is at offset 18.
-    match header.get(18..).filter(|_| header.starts_with(b"\x7fELF")) {
-        Some([62, 0]) => Ok("amd64"),
-        Some([183, 0]) => Ok("arm64"),
+    let bytes = std::fs::read(binary).map_err(Error::file("read", binary))?;
+    match ElfFile64::<Endianness>::parse(bytes.as_slice()).map(|elf| elf.architecture()) {
+        Ok(Architecture::X86_64) => Ok("amd64"),
+        Ok(Architecture::Aarch64) => Ok("arm64"),
         _ => Err(Error::Unexpected(format!(
             "{} is not an x86_64 or aarch64 ELF binary",
             binary.display()

@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+const PYTHON_VERSION: &str = include_str!("../../../.python-version").trim_ascii();
 /// Written last, so that an interrupted installation is repeated.
 const INSTALLED: &str = "installed";
 
@@ -48,10 +49,10 @@ impl Venv {
     /// Returns the environment for `requirements`, the text of a requirements file, and creates it
     /// if it is not cached. Blocks while another process creates the same one.
     pub fn get(name: &str, requirements: &str) -> io::Result<Self> {
-        Self::get_with(Path::new("python3"), name, requirements)
+        Self::get_with(&python(PYTHON_VERSION)?, name, requirements)
     }
 
-    /// Like [`Venv::get`], with the interpreter `python` instead of the machine's `python3`.
+    /// Like [`Venv::get`], with the interpreter `python` instead of that of `.python-version`.
     pub fn get_with(python: &Path, name: &str, requirements: &str) -> io::Result<Self> {
         Self::get_in(&cache_directory().join("venvs"), python, name, requirements)
     }
@@ -83,10 +84,7 @@ impl Venv {
     fn get_in(cache: &Path, python: &Path, name: &str, requirements: &str) -> io::Result<Self> {
         check_pinned(requirements)?;
         let identify = "import sys; print(sys.base_prefix, sys.version)";
-        let interpreter = run(Command::new(python).args(["-c", identify])).map_err(|error| {
-            let advice = "install Python 3 with its venv module (Debian: python3-venv)";
-            io::Error::new(error.kind(), format!("{error}; {advice}"))
-        })?;
+        let interpreter = run(Command::new(python).args(["-c", identify]))?;
         let mut hasher = DefaultHasher::new();
         (interpreter, requirements).hash(&mut hasher);
         let venv = Self {
@@ -124,36 +122,31 @@ impl Venv {
 
 /// An interpreter for ZEO 5, whose client fails on Python 3.12.
 pub fn python_for_zeo_5() -> io::Result<PathBuf> {
-    python_up_to(11, "ZEO 5")
+    python("3.11")
 }
 
 /// An interpreter for `RelStorage` 4.3, whose cache crashes on Python 3.15.
 pub fn python_for_relstorage() -> io::Result<PathBuf> {
-    python_up_to(14, "RelStorage")
+    python("3.14")
 }
 
-/// The machine's Python if it is no newer than 3.`minor`, or else that version, which `micromamba`
-/// installs into the cache if it is not in `PATH`.
-fn python_up_to(minor: u8, package: &str) -> io::Result<PathBuf> {
-    let exact = format!("python3.{minor}");
-    let check = format!("import ensurepip, sys; sys.exit(sys.version_info[1] > {minor})");
-    let is_suitable = |program: &&str| run(Command::new(program).args(["-c", &check])).is_ok();
-    if let Some(program) = ["python3", &exact].into_iter().find(is_suitable) {
-        return Ok(program.into());
+/// That `version` of Python, which `micromamba` installs into the cache if it is not in `PATH`.
+fn python(version: &str) -> io::Result<PathBuf> {
+    let exact = format!("python{version}");
+    if run(Command::new(&exact).args(["-c", "import ensurepip"])).is_ok() {
+        return Ok(exact.into());
     }
-    let prefix = cache_directory().join(format!("python-3.{minor}"));
+    let prefix = cache_directory().join(format!("python-{version}"));
     install_once(&prefix, || {
         let mut create = Command::new("micromamba");
         create
             .args(["create", "--yes", "--override-channels"])
-            .args(["--channel=conda-forge", &format!("python=3.{minor}")])
+            .args(["--channel=conda-forge", &format!("python={version}")])
             .arg("--prefix")
             .arg(&prefix);
         run(&mut create).map(drop).map_err(|error| {
-            let needs = format!(
-                "{package} supports no Python after 3.{minor}, so its tests need `{exact}` with its \
-                 venv module, or `micromamba`, in PATH"
-            );
+            let needs =
+                format!("this needs `{exact}` with its venv module, or `micromamba`, in PATH");
             io::Error::new(error.kind(), format!("{needs}: {error}"))
         })
     })?;

@@ -1,4 +1,4 @@
-use super::{INSTALLED, Venv, check_pinned};
+use super::{INSTALLED, PYTHON_VERSION, Venv, check_pinned, python};
 
 #[test]
 fn requirements_must_be_pinned() {
@@ -13,8 +13,9 @@ fn requirements_must_be_pinned() {
 #[ignore = "needs Python"]
 fn concurrent_callers_share_one_installation() {
     let cache = tempfile::tempdir().unwrap();
+    let python = python(PYTHON_VERSION).unwrap();
     let get = || {
-        let venv = Venv::get_in(cache.path(), "python3".as_ref(), "empty", "# nothing\n").unwrap();
+        let venv = Venv::get_in(cache.path(), &python, "empty", "# nothing\n").unwrap();
         let marker = std::fs::metadata(venv.directory.join(INSTALLED)).unwrap();
         (marker.modified().unwrap(), venv)
     };
@@ -26,4 +27,13 @@ fn concurrent_callers_share_one_installation() {
     let in_venv = "import sys; assert sys.prefix != sys.base_prefix";
     let status = first.1.python().args(["-c", in_venv]).status().unwrap();
     assert!(status.success());
+}
+
+#[test]
+#[ignore = "needs Python"]
+fn an_environment_has_the_version_that_the_repository_names() {
+    let venv = Venv::get("empty", "# nothing\n").unwrap();
+    let version = venv.python().arg("--version").output().unwrap().stdout;
+    let expected = format!("Python {PYTHON_VERSION}.");
+    assert!(version.starts_with(expected.as_bytes()));
 }

@@ -33,8 +33,6 @@ const CONDA_CLUSTER: &[&str] = &[
 /// Where programs come from.
 #[derive(Debug, PartialEq, Eq)]
 enum Origin {
-    /// Like `Conda` where that works, and otherwise like `Source`.
-    Automatic,
     Conda,
     Source,
     Directories(Vec<PathBuf>),
@@ -53,8 +51,7 @@ impl Origin {
             path.canonicalize().map_err(Error::file("find", &path))
         };
         Ok(match value.to_str() {
-            Some("") => Self::Automatic,
-            Some("conda") => Self::Conda,
+            Some("" | "conda") => Self::Conda,
             Some("source") => Self::Source,
             _ => Self::Directories(
                 std::env::split_paths(value)
@@ -67,31 +64,24 @@ impl Origin {
 
 /// The directories in which to look for the programs of a local Kubernetes.
 pub(super) async fn for_cluster(progress: &Progress) -> Result<Vec<PathBuf>> {
-    directories(progress, async {
+    directories(async {
         let cluster = conda(CONDA_CLUSTER, progress).await?;
         let helm = conda(CONDA_HELM, progress).await?;
-        let mut found = vec![
+        let debian = debian(&["containerd", "runc"], progress).await?;
+        Ok(vec![
             cluster.join("bin"),
             cluster.join("lib/cni"),
             helm.join("bin"),
-        ];
-        match debian(&["containerd", "runc"], progress).await {
-            Ok(root) => found.extend([root.join("usr/bin"), root.join("usr/sbin")]),
-            Err(error) => progress.println(&format!(
-                "containerd and runc are built from source: {error}"
-            )),
-        }
-        Ok(found)
+            debian.join("usr/bin"),
+            debian.join("usr/sbin"),
+        ])
     })
     .await
 }
 
 /// The directories in which to look for Helm.
 pub(super) async fn for_helm(progress: &Progress) -> Result<Vec<PathBuf>> {
-    directories(progress, async {
-        Ok(vec![conda(CONDA_HELM, progress).await?.join("bin")])
-    })
-    .await
+    directories(async { Ok(vec![conda(CONDA_HELM, progress).await?.join("bin")]) }).await
 }
 
 /// The directory with the programs of the newest `PostgreSQL` server that Debian has installed.
@@ -113,20 +103,15 @@ pub async fn vault(progress: &Progress) -> Result<PathBuf> {
     Ok(conda(&["vault=2.0.1"], progress).await?.join("bin/vault"))
 }
 
-async fn directories(
-    progress: &Progress,
-    download: impl Future<Output = Result<Vec<PathBuf>>>,
-) -> Result<Vec<PathBuf>> {
+async fn directories(download: impl Future<Output = Result<Vec<PathBuf>>>) -> Result<Vec<PathBuf>> {
     match Origin::parse(&std::env::var_os(VARIABLE).unwrap_or_default())? {
         Origin::Source => Ok(Vec::new()),
         Origin::Directories(directories) => Ok(directories),
-        Origin::Conda => download.await,
-        Origin::Automatic => Ok(download.await.unwrap_or_else(|error| {
-            progress.println(&format!(
-                "no prebuilt programs, so they are built from source: {error}"
-            ));
-            Vec::new()
-        })),
+        Origin::Conda => download.await.map_err(|error| {
+            Error::Machine(format!(
+                "`micromamba` and `apt-get` to download programs, or {VARIABLE}=source to compile them: {error}"
+            ))
+        }),
     }
 }
 

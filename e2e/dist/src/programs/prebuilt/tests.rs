@@ -27,6 +27,12 @@ fn a_module_is_taken_whole_or_compiled() -> Result<()> {
 }
 
 #[test]
+fn programs_are_downloaded_by_default() -> Result<()> {
+    assert_eq!(Origin::parse("".as_ref())?, Origin::Conda);
+    Ok(())
+}
+
+#[test]
 fn a_mistyped_directory_is_refused() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let error = Origin::parse(directory.path().as_os_str()).expect_err("empty");
