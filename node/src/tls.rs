@@ -16,7 +16,9 @@ use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 use standby_interface::SiteSecrets;
 pub use standby_interface::tls::NODE_IDENTITY;
-use standby_interface::tls::{Guarded, PemError, PemFile, Trust, certificate};
+use standby_interface::tls::{
+    ClientVerifier, Guarded, Origin, PemError, PemFile, Roots, ServerVerifier, Trust, certificate,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -220,9 +222,9 @@ impl Directory<'_> {
 }
 
 fn server(identity: CertifiedKey, ca: &PemFile, alpn: &[&[u8]]) -> Result<Server, PemError> {
-    let verifier = ca.chain_verifier()?;
+    let verifier = Arc::new(ClientVerifier::new(Roots::of(ca, Origin::Cluster)?));
     let mut config = standby_interface::tls::server_builder()
-        .with_client_cert_verifier(Arc::clone(&verifier))
+        .with_client_cert_verifier(verifier.clone())
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(identity)));
     config.alpn_protocols = alpn.iter().map(|name| name.to_vec()).collect();
     Ok(Server {
@@ -232,8 +234,10 @@ fn server(identity: CertifiedKey, ca: &PemFile, alpn: &[&[u8]]) -> Result<Server
 }
 
 fn client_config(identity: CertifiedKey, ca: &PemFile) -> Result<ClientConfig, PemError> {
+    let verifier = ServerVerifier::new(Roots::of(ca, Origin::Cluster)?);
     Ok(standby_interface::tls::client_builder()
-        .with_root_certificates(ca.roots()?)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }
 

@@ -17,7 +17,7 @@ use standby_core::texts::etcd::{ETCD_PREFIX, MIRRORING, STANDBY_PREFIX};
 use standby_etcd::pb::etcdserverpb::LeaseTimeToLiveRequest;
 use standby_etcd::pb::etcdserverpb::lease_client::LeaseClient;
 use standby_etcd::pb::mirrorpb::Mirroring;
-use standby_interface::tls::PemFile;
+use standby_interface::tls::{Origin, PemFile};
 use tokio::time::timeout;
 
 use crate::connection::{Connection, call, is_certified};
@@ -136,7 +136,8 @@ impl Poll<'_> {
     async fn has_node_certificate(&self, endpoint: &Endpoint) -> bool {
         let path = self.mirror.cluster_ca.as_ref().filter(|_| endpoint.has_tls);
         let ca = path.and_then(|path| PemFile::read("--tls-dir", path).ok());
-        let Some(tls) = ca.and_then(|ca| trusting(Some(&ca)).ok()).map(Arc::new) else {
+        let tls = ca.and_then(|ca| trusting(Some(&ca), Origin::Cluster).ok());
+        let Some(tls) = tls.map(Arc::new) else {
             return false;
         };
         let names = self.nodes.iter().map(|node| node.name.as_str());

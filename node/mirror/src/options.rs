@@ -11,7 +11,7 @@ use rustls::sign::SingleCertAndKey;
 use standby_archive::files::{Files, read_dir};
 use standby_archive::{Error, Result, trusting};
 use standby_etcd::pb::etcdserverpb::AuthenticateRequest;
-use standby_interface::tls::PemFile;
+use standby_interface::tls::{Origin, PemFile};
 
 use crate::limits::ADDRESSES_MAX;
 
@@ -122,7 +122,7 @@ impl SourceOptions {
             let text = files.get(name).cloned().map(String::from_utf8).transpose();
             text.map_err(|_| invalid(&format!("{name} must be UTF-8 text")))
         };
-        let mut tls = trusting(pem("ca.crt").as_ref())?;
+        let mut tls = trusting(pem("ca.crt").as_ref(), Origin::User)?;
         tls.alpn_protocols = vec![b"h2".to_vec()];
         match (pem("tls.crt"), pem("tls.key")) {
             (Some(chain), Some(key)) => {

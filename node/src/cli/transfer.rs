@@ -242,9 +242,7 @@ impl Database {
 
     fn tls(&self, ca: &Path) -> anyhow::Result<Tls> {
         let read = |path: &Path| {
-            std::fs::read(path)
-                .map(|file| standby_core::input::text_or_binary(&file))
-                .with_context(|| format!("cannot read {}", path.display()))
+            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
         };
         let certificate = self.tls_cert.as_deref().map(read).transpose()?;
         let key = self.tls_key.as_deref().map(read).transpose()?;

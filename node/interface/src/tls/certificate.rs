@@ -9,11 +9,16 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError>
     Ok(parsed.map_err(|_| CertificateError::BadEncoding)?.1)
 }
 
+/// `openssl x509 -req` issues version 1 before OpenSSL 3.2.
+pub(super) fn is_version_1(certificate: &X509Certificate<'_>) -> bool {
+    certificate.version() == X509Version::V1 && certificate.extensions().is_empty()
+}
+
 /// Whether the certificate may issue others. Version 1 cannot mark a CA, so a self-signed certificate
 /// of that version counts as one.
 pub(super) fn may_issue(certificate: &X509Certificate<'_>) -> bool {
     let is_self_signed = certificate.issuer().as_raw() == certificate.subject().as_raw();
-    certificate.is_ca() || (certificate.version() == X509Version::V1 && is_self_signed)
+    certificate.is_ca() || (is_version_1(certificate) && is_self_signed)
 }
 
 /// The subject's common name, unless it is empty. Of several, Go takes the last.
@@ -44,22 +49,19 @@ pub fn expires_unix(der: &[u8]) -> Option<i64> {
     Some(parse(der).ok()?.validity().not_after.timestamp())
 }
 
-/// Whether `now` is later than the last second of a certificate's validity.
-pub(super) fn is_past(expires_unix: i64, now: UnixTime) -> bool {
-    i128::from(now.as_secs()) > i128::from(expires_unix)
-}
-
-/// Whether the certificate has expired at `now`.
+/// Whether `now` is later than the last second of the certificate's validity.
 pub(super) fn has_expired(certificate: &X509Certificate<'_>, now: UnixTime) -> bool {
-    is_past(certificate.validity().not_after.timestamp(), now)
+    check_validity(certificate, now) == Err(CertificateError::Expired)
 }
 
-/// Checks the dates of a certificate that is trusted without a chain.
-pub fn check_validity(der: &[u8], now: UnixTime) -> Result<(), CertificateError> {
+pub(super) fn check_validity(
+    certificate: &X509Certificate<'_>,
+    now: UnixTime,
+) -> Result<(), CertificateError> {
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    match parse(der)?.validity() {
-        valid if now < valid.not_before.timestamp() => Err(CertificateError::NotValidYet),
+    match certificate.validity() {
         valid if now > valid.not_after.timestamp() => Err(CertificateError::Expired),
+        valid if now < valid.not_before.timestamp() => Err(CertificateError::NotValidYet),
         _ => Ok(()),
     }
 }

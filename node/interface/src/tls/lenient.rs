@@ -1,18 +1,18 @@
-//! Certificates that Go accepts for a client or a server, and that webpki refuses.
+//! Lets webpki verify the leaves that Go accepts for a client or a server.
 //!
-//! webpki refuses a leaf that is marked as a CA, has `anyExtendedKeyUsage` in place of the usage that
-//! is needed, or has critical policies. None of these extensions restricts the leaf. So webpki gets a
-//! copy in which they are hidden, and checks its chain, dates and name constraints as usual. Only the
-//! issuer's signature is checked against the original bytes.
+//! webpki refuses a leaf that is marked as a CA, or has critical policies. Neither restricts the leaf.
+//! So webpki gets a copy in which they are hidden, and checks its chain, dates and name constraints as
+//! usual. Only the issuer's signature is checked against the original bytes.
 
-use std::sync::Arc;
+use std::ops::Range;
 
+use rustls::client::verify_server_name;
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
-    TrustAnchor, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName,
+    SignatureVerificationAlgorithm,
 };
-use rustls::{CertificateError, Error, OtherError};
-use webpki::{EndEntityCert, KeyUsage, RevocationOptions};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, Error};
 use x509_parser::prelude::{ParsedExtension, X509Extension};
 
 use super::certificate::parse;
@@ -23,115 +23,67 @@ const UNASSIGNED: u8 = 127;
 /// The field that follows the OID of a critical extension.
 const CRITICAL: [u8; 3] = [0x01, 0x01, 0xff];
 
-/// A leaf with an extension that webpki must not see.
-pub struct LenientLeaf {
-    copy: CertificateDer<'static>,
-    /// The part of the original that its issuer has signed.
-    signed: Vec<u8>,
-    /// That part of the copy.
-    signed_copy: Vec<u8>,
+/// A leaf, and its copy without the extensions that webpki must not see.
+pub(super) struct LenientLeaf<'a> {
+    original: &'a [u8],
+    pub(super) copy: CertificateDer<'static>,
+    /// The part that the issuer has signed.
+    signed: Range<usize>,
 }
 
-impl LenientLeaf {
-    /// Returns `None` for any other certificate.
-    pub fn parse(der: &[u8]) -> Option<Self> {
-        let original = parse(der).ok()?;
-        let extensions = original.extensions().iter();
-        let mut hidden = extensions.filter(|found| is_in_the_way(found)).peekable();
-        hidden.peek()?;
-        let mut copy = der.to_vec();
-        for extension in hidden {
-            let oid = range_in(der, extension.oid.as_bytes())?;
-            *copy.get_mut(oid.end - 1)? = UNASSIGNED;
-            let flag = copy.get_mut(oid.end..oid.end + CRITICAL.len())?;
-            if *flag == CRITICAL {
-                flag[2] = 0;
+impl<'a> LenientLeaf<'a> {
+    pub(super) fn new(original: &'a [u8]) -> Result<Self, CertificateError> {
+        let parsed = parse(original)?;
+        let mut copy = original.to_vec();
+        for extension in parsed.extensions().iter().filter(|one| is_in_the_way(one)) {
+            let oid = range_in(original, extension.oid.as_bytes())?;
+            copy[oid.end - 1] = UNASSIGNED;
+            if copy[oid.end..].starts_with(&CRITICAL) {
+                copy[oid.end + CRITICAL.len() - 1] = 0;
             }
         }
-        let signed = original.tbs_certificate.as_ref();
-        Some(Self {
-            signed_copy: copy.get(range_in(der, signed)?)?.to_vec(),
-            signed: signed.to_vec(),
+        Ok(Self {
+            original,
             copy: copy.into(),
+            signed: range_in(original, parsed.tbs_certificate.as_ref())?,
         })
     }
 
-    /// Checks that the chain of this server's certificate ends in one of `anchors`.
-    pub fn verify_server(
-        &self,
-        anchors: &[TrustAnchor<'_>],
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<(), Error> {
-        self.verify(anchors, intermediates, now, KeyUsage::server_auth(), None)
-    }
-
-    pub(super) fn verify(
-        &self,
-        anchors: &[TrustAnchor<'_>],
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        usage: KeyUsage,
-        revocation: Option<RevocationOptions<'_>>,
-    ) -> Result<(), Error> {
-        let wrap = |algorithm: &&'static dyn SignatureVerificationAlgorithm| OfOriginal {
-            algorithm: *algorithm,
-            signed: &self.signed,
-            signed_copy: &self.signed_copy,
+    /// The algorithms with which webpki must verify the copy's chain.
+    pub(super) fn algorithms(&self) -> Vec<OfOriginal<'_>> {
+        let wrap = |&algorithm| OfOriginal {
+            algorithm,
+            signed: &self.original[self.signed.clone()],
+            signed_copy: &self.copy[self.signed.clone()],
         };
-        let wrapped: Vec<_> = ALGORITHMS.all.iter().map(wrap).collect();
-        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
-            wrapped.iter().map(|algorithm| algorithm as _).collect();
-        let leaf = EndEntityCert::try_from(&self.copy).map_err(refusal)?;
-        let path = leaf.verify_for_usage(
-            &algorithms,
-            anchors,
-            intermediates,
-            now,
-            usage,
-            revocation,
-            None,
-        );
-        path.map(drop).map_err(refusal)
+        ALGORITHMS.all.iter().map(wrap).collect()
     }
-}
 
-/// `leaf` in a form from which webpki reads the key and the names. Its signature may be invalid.
-pub fn readable<'a>(leaf: &'a CertificateDer<'_>) -> CertificateDer<'a> {
-    LenientLeaf::parse(leaf).map_or_else(|| leaf.as_ref().into(), |lenient| lenient.copy)
+    /// Checks that `name` is among the alternative names.
+    pub(super) fn check_name(&self, name: &ServerName<'_>) -> Result<(), Error> {
+        verify_server_name(&ParsedCertificate::try_from(&self.copy)?, name)
+    }
 }
 
 fn is_in_the_way(extension: &X509Extension<'_>) -> bool {
     match extension.parsed_extension() {
         ParsedExtension::BasicConstraints(constraints) => constraints.ca,
-        ParsedExtension::ExtendedKeyUsage(usages) => usages.any,
         ParsedExtension::CertificatePolicies(_) => extension.critical,
         _ => false,
     }
 }
 
 /// Where `part`, which the parser has borrowed from `whole`, is in it.
-fn range_in(whole: &[u8], part: &[u8]) -> Option<std::ops::Range<usize>> {
-    let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr())?;
-    let range = start..start + part.len();
-    (whole.get(range.clone())? == part).then_some(range)
-}
-
-/// rustls keeps its own translation of these errors private.
-pub(super) fn refusal(error: webpki::Error) -> Error {
-    Error::from(match error {
-        webpki::Error::CertExpired { .. } => CertificateError::Expired,
-        webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
-        webpki::Error::CertRevoked => CertificateError::Revoked,
-        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
-        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
-        other => CertificateError::Other(OtherError(Arc::new(other))),
-    })
+fn range_in(whole: &[u8], part: &[u8]) -> Result<Range<usize>, CertificateError> {
+    let start = part.as_ptr().addr().checked_sub(whole.as_ptr().addr());
+    let range = start.map(|start| start..start + part.len());
+    let range = range.filter(|range| whole.get(range.clone()) == Some(part));
+    range.ok_or(CertificateError::BadEncoding)
 }
 
 /// An algorithm that verifies the original whenever webpki asks it to verify the copy.
 #[derive(Debug)]
-struct OfOriginal<'a> {
+pub(super) struct OfOriginal<'a> {
     algorithm: &'static dyn SignatureVerificationAlgorithm,
     signed: &'a [u8],
     signed_copy: &'a [u8],

@@ -3,18 +3,13 @@
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientCertVerifierBuilder, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
-use super::lenient::readable;
-use super::version_1::Version1;
+use super::certificate::parse;
 
 /// The usable private keys.
 const KEY_TYPES: &str =
@@ -85,49 +80,17 @@ impl PemFile {
         found.ok_or_else(|| self.error(NO_CERTIFICATE))
     }
 
-    /// Adds the certificates to `roots` and returns them. There may be none.
-    pub fn add_to(
-        &self,
-        roots: &mut RootCertStore,
-    ) -> Result<Vec<CertificateDer<'static>>, PemError> {
-        let certificates: Vec<CertificateDer> = self.sections()?;
-        for certificate in certificates.iter().cloned() {
-            roots.add(certificate).map_err(|error| self.error(error))?;
-        }
-        Ok(certificates)
-    }
-
-    /// At least one CA.
-    pub fn roots(&self) -> Result<RootCertStore, PemError> {
-        let mut roots = RootCertStore::empty();
-        if self.add_to(&mut roots)?.is_empty() {
-            return Err(self.error(NO_CERTIFICATE));
-        }
-        Ok(roots)
-    }
-
-    /// Accepts every client certificate that these CAs have issued, and no other.
-    pub fn chain_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
-        let verifier = trusting(self.roots()?).build();
-        verifier.map_err(|error| self.error(error))
-    }
-
     /// This certificate chain with its private key.
     pub fn with_key(&self, key: &Self) -> Result<CertifiedKey, PemError> {
         let chain = self.certificates()?;
         let signer = any_supported_type(&key.private_key()?);
         let signer = signer.map_err(|error| key.error(format_args!("{error}: {KEY_TYPES}")))?;
-        let pair = CertifiedKey::new(chain, signer);
-        let matches = if let Some(old) = Version1::parse(&pair.cert[0]) {
-            old.check_key(&*pair.key)
-        } else {
-            let leaf = readable(&pair.cert[0]).into_owned();
-            CertifiedKey::new(vec![leaf], Arc::clone(&pair.key)).keys_match()
-        };
-        matches.map(|()| pair).map_err(|error| {
+        let leaf = parse(&chain[0]).map_err(|error| self.error(error))?;
+        if signer.public_key().as_deref() != Some(leaf.public_key().raw) {
             let key = key.path.display();
-            self.error(format_args!("cannot be used with the key {key}: {error}"))
-        })
+            return Err(self.error(format_args!("cannot be used with the key in {key}")));
+        }
+        Ok(CertifiedKey::new(chain, signer))
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, PemError> {
@@ -139,8 +102,4 @@ impl PemFile {
             }
         })
     }
-}
-
-pub(super) fn trusting(roots: RootCertStore) -> ClientCertVerifierBuilder {
-    WebPkiClientVerifier::builder(roots.into())
 }

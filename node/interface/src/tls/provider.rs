@@ -11,19 +11,20 @@ pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| default_provider().signature_verification_algorithms);
 
 /// Starts the settings of a node that dials another node.
-///
-/// # Panics
-///
-/// If rustls lacks both TLS 1.2 and 1.3.
 #[must_use]
 pub fn client_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
     // A post-quantum handshake exceeds one packet. On a path that drops large packets, it would hang
     // before the link could find that cause.
-    let provider = CryptoProvider {
+    with_default_versions(CryptoProvider {
         kx_groups: vec![kx_group::X25519],
         ..default_provider()
-    };
-    ClientConfig::builder_with_provider(Arc::new(provider))
+    })
+}
+
+pub(super) fn with_default_versions(
+    own: CryptoProvider,
+) -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    ClientConfig::builder_with_provider(Arc::new(own))
         .with_safe_default_protocol_versions()
         .expect("rustls supports its default versions")
 }

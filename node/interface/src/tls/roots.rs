@@ -1,137 +1,185 @@
-//! The CAs that a client's chain may end in, which become fewer as they expire.
-//!
-//! webpki ignores the dates of a root. So the roots are sorted by expiry, and a chain is verified
-//! against those that remain at the time of its handshake.
+//! Trusted certificates, and the one verification of a client's or a server's chain against them.
 
-use std::sync::{Arc, OnceLock};
+use std::cell::Cell;
+use std::sync::Arc;
 
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
-use rustls::server::VerifierBuilderError;
-use rustls::server::danger::ClientCertVerifier;
-use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertStore};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
+use rustls::{CertificateError, Error, OtherError};
 use webpki::{
-    BorrowedCertRevocationList, CertRevocationList, KeyUsage, RevocationCheckDepth,
-    RevocationOptionsBuilder,
+    CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter,
+    RevocationCheckDepth, RevocationOptionsBuilder, VerifiedPath,
 };
+use x509_parser::prelude::X509Certificate;
 
-use super::certificate::{expires_unix, is_past};
-use super::lenient::{LenientLeaf, refusal};
-use super::pem::trusting;
+use super::certificate::{check_validity, has_expired, is_version_1, may_issue, parse};
+use super::lenient::LenientLeaf;
+use super::path::{Cause, Peer, Refusal, objections};
+use super::pem::{PemError, PemFile};
+use super::signature::has_issued;
 
-/// The refusal of a chain that would be valid if its CA had not expired.
-#[derive(Debug, thiserror::Error)]
-#[error("the trusted CA {subject} has expired")]
-pub(super) struct ExpiredCa {
-    pub(super) subject: String,
+/// Whose certificate is trusted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// All its limits apply.
+    User,
+    /// Only its path length and name constraints apply. The nodes must accept what the operator
+    /// signs with it, and the operator removes it when that is safe.
+    Cluster,
 }
 
-impl From<ExpiredCa> for Error {
-    fn from(cause: ExpiredCa) -> Self {
-        CertificateError::Other(OtherError(Arc::new(cause))).into()
-    }
-}
-
-/// A trusted CA.
-#[derive(Debug)]
-pub(super) struct Root {
-    anchor: TrustAnchor<'static>,
-    expires_unix: i64,
-}
-
-impl Root {
-    /// A CA that is trusted until its certificate expires.
-    pub(super) fn expiring(der: &CertificateDer<'_>) -> Result<Self, Error> {
-        let mut store = RootCertStore::empty();
-        store.add(der.clone())?;
-        Ok(Self {
-            anchor: store.roots.pop().expect("one root was added"),
-            // Unreadable dates count as expired, so that the rest of a bundle stays usable.
-            expires_unix: expires_unix(der).unwrap_or(i64::MIN),
-        })
-    }
-
-    /// A CA that is trusted whatever its dates.
-    pub(super) fn permanent(anchor: TrustAnchor<'static>) -> Self {
-        Self {
-            anchor,
-            expires_unix: i64::MAX,
-        }
-    }
-}
-
-/// Trusted CAs and their revocation lists.
+/// Trusted certificates. Each admits itself, and a CA also those that it may issue.
 #[derive(Debug, Default)]
-pub(super) struct Roots {
-    by_expiry: Vec<Root>,
-    crls: Vec<CertificateRevocationListDer<'static>>,
-    /// At index N, the verifier without the first N roots. Each is built on first use, because a
-    /// bundle may have hundreds of CAs.
-    verifiers: Vec<OnceLock<Arc<dyn ClientCertVerifier>>>,
+pub struct Roots {
+    certificates: Vec<(CertificateDer<'static>, Origin)>,
+    /// The same certificates, in the same order.
+    anchors: Vec<TrustAnchor<'static>>,
+    /// If there is one, every leaf's issuer needs one.
+    pub(super) crls: Vec<CertRevocationList<'static>>,
 }
 
 impl Roots {
-    /// Fails if there is a root, and one of `crls` is unusable.
-    pub(super) fn new(
-        mut roots: Vec<Root>,
-        crls: Vec<CertificateRevocationListDer<'static>>,
-    ) -> Result<Self, VerifierBuilderError> {
-        roots.sort_by_key(|root| root.expires_unix);
-        let mut this = Self {
-            verifiers: vec![OnceLock::new(); roots.len()],
-            by_expiry: roots,
-            crls,
-        };
-        if !this.by_expiry.is_empty() {
-            this.verifiers[0] = this.build(0)?.into();
+    /// The certificates of `file`, which must have one.
+    pub fn of(file: &PemFile, origin: Origin) -> Result<Self, PemError> {
+        file.certificates()?;
+        let mut this = Self::default();
+        this.add_file(file, origin).map(|_| this)
+    }
+
+    /// Adds the certificates of `file`, and returns their number.
+    pub fn add_file(&mut self, file: &PemFile, origin: Origin) -> Result<usize, PemError> {
+        let certificates = file.sections()?;
+        let count = certificates.len();
+        for der in certificates {
+            self.add(der, origin).map_err(|error| file.error(error))?;
         }
-        Ok(this)
+        Ok(count)
     }
 
-    /// The subjects of all roots, including the expired ones.
-    pub(super) fn subjects(&self) -> Vec<DistinguishedName> {
-        self.store(0).subjects()
+    /// Adds one certificate.
+    pub fn add(&mut self, der: CertificateDer<'static>, origin: Origin) -> Result<(), Error> {
+        let anchor = webpki::anchor_from_trusted_cert(&der).map_err(translate)?;
+        self.anchors.push(anchor.to_owned());
+        self.certificates.push((der, origin));
+        Ok(())
     }
 
-    /// Checks that a client's chain is valid at `now`, and ends in a root that has not expired at
-    /// `roots_at`.
+    /// The certificates that are marked as CAs, including the expired ones.
+    pub(super) fn cas(&self) -> impl Iterator<Item = (X509Certificate<'_>, Origin)> {
+        let all = self.certificates.iter();
+        all.filter_map(|(der, origin)| Some((parse(der).ok().filter(may_issue)?, *origin)))
+    }
+
+    /// Checks that a chain is valid at `now`, and returns the trusted certificate that it ends in.
     pub(super) fn verify(
         &self,
+        peer: Peer,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
-        roots_at: UnixTime,
-    ) -> Result<(), Error> {
-        let has_expired = |root: &Root| is_past(root.expires_unix, roots_at);
-        let expired = self.by_expiry.partition_point(has_expired);
-        let verifier = self.verifiers.get(expired);
-        let verifier = verifier.ok_or(CertificateError::UnknownIssuer)?;
-        let Some(lenient) = LenientLeaf::parse(leaf) else {
-            let verifier = verifier.get_or_init(|| {
-                self.build(expired)
-                    .expect("a root remains, and `new` has parsed the same revocation lists")
-            });
-            return verifier
-                .verify_client_cert(leaf, intermediates, now)
-                .map(drop);
+    ) -> Result<&CertificateDer<'static>, Error> {
+        // webpki's errors cannot carry it. It says more than they do, because its path is signed.
+        let refusal = Cell::new(None);
+        let allows = |(root, origin): &(CertificateDer<'_>, Origin), cas: &[CertificateDer<'_>]| {
+            let issuers = cas.iter().chain((root != leaf).then_some(root));
+            let path = issuers.map(AsRef::as_ref);
+            let checked = check_path([leaf.as_ref()].into_iter().chain(path), *origin, peer, now);
+            checked.map_err(|error| refusal.set(Some(error))).is_ok()
         };
-        let lists = self.crls.iter();
-        let lists = lists.map(|der| BorrowedCertRevocationList::from_der(der).map(Into::into));
-        let lists: Vec<CertRevocationList> = lists.collect::<Result<_, _>>().map_err(refusal)?;
-        let lists: Vec<_> = lists.iter().collect();
-        let revocation = RevocationOptionsBuilder::new(&lists).ok();
-        let revocation =
-            revocation.map(|options| options.with_depth(RevocationCheckDepth::EndEntity).build());
-        let (anchors, usage) = (self.store(expired).roots, KeyUsage::client_auth());
-        lenient.verify(&anchors, intermediates, now, usage, revocation)
-    }
 
-    fn store(&self, expired: usize) -> RootCertStore {
-        let remaining = self.by_expiry[expired..].iter();
-        remaining.map(|root| root.anchor.clone()).collect()
-    }
+        // webpki neither trusts a certificate without a chain, nor parses version 1.
+        let parsed = parse(leaf)?;
+        let is_old = is_version_1(&parsed) && self.crls.is_empty();
+        for root in &self.certificates {
+            if root.0 == *leaf || (is_old && has_issued(&root.0, &parsed)) {
+                check_validity(&parsed, now)?;
+                if allows(root, &[]) {
+                    return Ok(&root.0);
+                }
+            }
+        }
 
-    fn build(&self, expired: usize) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
-        let builder = trusting(self.store(expired)).with_crls(self.crls.clone());
-        builder.only_check_end_entity_revocation().build()
+        let root_of = |path: &VerifiedPath<'_>| {
+            let mut anchors = self.anchors.iter();
+            let index = anchors.position(|anchor| std::ptr::eq(anchor, path.anchor()));
+            &self.certificates[index.expect("the path ends in one of these anchors")]
+        };
+        let check = |path: &VerifiedPath<'_>| {
+            let cas = path.intermediate_certificates().map(webpki::Cert::der);
+            let is_allowed = allows(root_of(path), &cas.collect::<Vec<_>>());
+            is_allowed.then_some(()).ok_or(webpki::Error::UnknownIssuer)
+        };
+        let crls: Vec<_> = self.crls.iter().collect();
+        let revocation = RevocationOptionsBuilder::new(&crls).ok();
+        let lenient = LenientLeaf::new(leaf)?;
+        let algorithms = lenient.algorithms();
+        let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
+            algorithms.iter().map(|one| one as _).collect();
+        let root = EndEntityCert::try_from(&lenient.copy).and_then(|copy| {
+            let path = copy.verify_for_usage(
+                &algorithms,
+                &self.anchors,
+                intermediates,
+                now,
+                AnyUsage,
+                revocation.map(|lists| lists.with_depth(RevocationCheckDepth::EndEntity).build()),
+                Some(&check),
+            )?;
+            Ok(&root_of(&path).0)
+        });
+        root.map_err(|error| refusal.take().unwrap_or_else(|| translate(error)))
     }
+}
+
+/// Checks a signed path from its leaf to a trusted certificate of `origin`.
+fn check_path<'a>(
+    path: impl Iterator<Item = &'a [u8]>,
+    origin: Origin,
+    peer: Peer,
+    now: UnixTime,
+) -> Result<(), Error> {
+    let path: Vec<_> = path.map(parse).collect::<Result<_, _>>()?;
+    for (height, certificate) in path.iter().enumerate() {
+        let mut causes = objections(&path, height, peer);
+        let is_trusted_ca = height > 0 && height + 1 == path.len();
+        if is_trusted_ca && origin == Origin::Cluster {
+            causes.retain(|cause| *cause == Cause::PathTooLong);
+        } else if is_trusted_ca {
+            // An open connection is verified as of its handshake, and its CA may be renewed since.
+            let is_early = check_validity(certificate, now.max(UnixTime::now()))
+                == Err(CertificateError::NotValidYet);
+            causes.extend(is_early.then_some(Cause::CaNotValidYet));
+            causes.extend(has_expired(certificate, now).then_some(Cause::ExpiredCa));
+        }
+        if let Some(&cause) = causes.first() {
+            let subject = certificate.subject().to_string();
+            let refusal = OtherError(Arc::new(Refusal { cause, subject }));
+            return Err(CertificateError::Other(refusal).into());
+        }
+    }
+    Ok(())
+}
+
+/// Leaves the usages to [`objections`], because webpki does not know `anyExtendedKeyUsage`.
+struct AnyUsage;
+
+impl ExtendedKeyUsageValidator for AnyUsage {
+    fn validate(&self, mut usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        usages.try_for_each(|usage| usage.map(drop))
+    }
+}
+
+/// rustls keeps its own translation of these errors private.
+fn translate(error: webpki::Error) -> Error {
+    Error::from(match error {
+        webpki::Error::CertExpired { time, not_after } => {
+            CertificateError::ExpiredContext { time, not_after }
+        }
+        webpki::Error::CertNotValidYet { time, not_before } => {
+            CertificateError::NotValidYetContext { time, not_before }
+        }
+        webpki::Error::CertRevoked => CertificateError::Revoked,
+        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
+        other => CertificateError::Other(OtherError(Arc::new(other))),
+    })
 }

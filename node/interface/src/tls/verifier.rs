@@ -2,24 +2,21 @@
 
 use std::collections::HashSet;
 use std::path::Path;
-use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::client::verify_server_name;
-use rustls::crypto;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::OwnedCertRevocationList;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
-use super::certificate::{check_validity, dns_names, has_expired, may_issue, parse};
-use super::lenient::readable;
+use super::certificate::{dns_names, has_expired, is_version_1, parse};
+use super::lenient::LenientLeaf;
+use super::path::Peer;
 use super::pem::{NO_CERTIFICATE, PemError, PemFile};
 use super::provider::ALGORITHMS;
-use super::roots::{ExpiredCa, Root, Roots};
-use super::version_1::Version1;
+use super::roots::{Origin, Roots};
+use super::signature;
 
 /// The DNS name that marks a node's certificate.
 pub const NODE_IDENTITY: &str = "node.standby.dev";
@@ -30,25 +27,32 @@ pub const CONTROL_IDENTITIES: [&str; 2] = ["operator.standby.dev", "mirror.stand
 /// An issuer, or `None` for any, and a serial number.
 type Revocation = (Option<Vec<u8>>, Vec<u8>);
 
-/// Accepts a client certificate that is listed, or issued by a listed CA that has not expired, unless
-/// it is revoked.
+/// Accepts a client certificate that is trusted or has a trusted CA, unless it is revoked.
 #[derive(Debug, Default)]
 pub struct ClientVerifier {
-    /// The cluster's CAs and the user's. Empty if only certificates of clients are listed.
+    /// The cluster's certificates and the user's.
     roots: Roots,
-    /// Trusts only the cluster's CA, because the user's can put any name in a certificate.
-    nodes: Option<Arc<dyn ClientCertVerifier>>,
-    /// The user's certificates, each of which a client may present without a chain.
-    listed: Vec<CertificateDer<'static>>,
+    /// Only the cluster's CA, because the user's can put any name in a certificate.
+    cluster: Roots,
+    peer: Peer,
     revoked: HashSet<Revocation>,
-    /// Every CA needs a revocation list, which only webpki checks.
-    needs_crls: bool,
     hostnames: Option<Box<[ServerName<'static>]>>,
     /// The CAs that a handshake names to the client.
     hints: Vec<DistinguishedName>,
 }
 
 impl ClientVerifier {
+    /// Accepts every client that `roots` admit.
+    #[must_use]
+    pub fn new(roots: Roots) -> Self {
+        let subjects = roots.cas().map(|(ca, _)| ca.subject().as_raw().to_vec());
+        Self {
+            hints: subjects.map(Into::into).collect(),
+            roots,
+            ..Self::default()
+        }
+    }
+
     /// Follows etcd, where `crl` revokes a serial number of any issuer, and neither its signature nor
     /// its dates are checked. Returns `None` without a CA.
     pub fn like_etcd(
@@ -57,13 +61,20 @@ impl ClientVerifier {
         crl: Option<&PemFile>,
         hostnames: Option<Box<[ServerName<'static>]>>,
     ) -> Result<Option<Self>, PemError> {
-        let Some(ca) = user_ca.or(cluster_ca) else {
-            return Ok(None);
+        let mut roots = match user_ca {
+            Some(file) => Roots::of(file, Origin::User)?,
+            None if cluster_ca.is_some() => Roots::default(),
+            None => return Ok(None),
         };
+        let mut cluster = Roots::default();
+        if let Some(file) = cluster_ca {
+            cluster = Roots::of(file, Origin::Cluster)?;
+            roots.add_file(file, Origin::Cluster)?;
+        }
         let mut this = Self {
-            nodes: cluster_ca.map(PemFile::chain_verifier).transpose()?,
+            cluster,
             hostnames,
-            ..Self::default()
+            ..Self::new(roots)
         };
         if let Some(file) = crl {
             let mut lists = file.sections()?;
@@ -73,109 +84,40 @@ impl ClientVerifier {
             let revoked = revocations(file, &lists)?.into_iter();
             this.revoked = revoked.map(|(_, serial)| (None, serial)).collect();
         }
-        let mut roots = Vec::new();
-        if let Some(file) = cluster_ca {
-            // The operator replaces the cluster's CA, and removes the old one when that is safe.
-            roots.extend(file.roots()?.roots.into_iter().map(Root::permanent));
-        }
-        if let Some(file) = user_ca {
-            this.list(file, file.certificates()?, &mut roots)?;
-        }
-        this.roots = Roots::new(roots, Vec::new()).map_err(|error| ca.error(error))?;
-        this.hints = this.roots.subjects();
         Ok(Some(this))
     }
 
     /// Follows the `<ssl>` section of `runzeo`, where a file or directory holds certificates and
     /// revocation lists. A list applies to its own issuer. If there is one, every CA needs one.
     pub fn like_runzeo(flag: &'static str, path: &Path) -> Result<Self, PemError> {
-        let invalid = |what| PemError::Content(flag, path.into(), what);
         let files = PemFile::read_all(flag, path)?;
-        let mut this = Self::default();
-        let mut roots = Vec::new();
-        let mut crls = Vec::new();
+        let mut roots = Roots::default();
+        let counts = files.iter().map(|file| roots.add_file(file, Origin::User));
+        if counts.sum::<Result<usize, _>>()? == 0 {
+            return Err(PemError::Content(flag, path.into(), NO_CERTIFICATE.into()));
+        }
+        let mut this = Self {
+            peer: Peer::RunzeoClient,
+            ..Self::new(roots)
+        };
+        let has_cas = this.roots.cas().next().is_some();
         for file in &files {
             let lists = file.sections()?;
             this.revoked.extend(revocations(file, &lists)?);
-            crls.extend(lists);
-        }
-        for file in &files {
-            this.list(file, file.sections()?, &mut roots)?;
-        }
-        if this.listed.is_empty() {
-            return Err(invalid(NO_CERTIFICATE.to_owned()));
-        }
-        this.needs_crls = !crls.is_empty();
-        this.roots = Roots::new(roots, crls).map_err(|error| invalid(error.to_string()))?;
-        Ok(this)
-    }
-
-    /// Trusts the `certificates` of `file`. A client's certificate does not become a root, because
-    /// webpki lets any root issue certificates, and its holder could then choose any name.
-    fn list(
-        &mut self,
-        file: &PemFile,
-        certificates: Vec<CertificateDer<'static>>,
-        roots: &mut Vec<Root>,
-    ) -> Result<(), PemError> {
-        for der in certificates {
-            let is_client = |listed: X509Certificate<'_>| {
-                !may_issue(&listed) || (!listed.is_ca() && self.is_revoked(&listed))
-            };
-            if !parse(&der).is_ok_and(is_client) {
-                roots.push(Root::expiring(&der).map_err(|error| file.error(error))?);
+            // Without a CA, a list that webpki cannot parse is still of use.
+            for list in lists.iter().filter(|_| has_cas) {
+                let list = OwnedCertRevocationList::from_der(list);
+                let list = list.map_err(|error| file.error(error))?;
+                this.roots.crls.push(list.into());
             }
-            self.listed.push(der);
         }
-        Ok(())
+        Ok(this)
     }
 
     fn is_revoked(&self, certificate: &X509Certificate<'_>) -> bool {
         let serial = certificate.serial.to_bytes_be();
         let mut issuers = [None, Some(certificate.issuer().as_raw().to_vec())].into_iter();
         issuers.any(|issuer| self.revoked.contains(&(issuer, serial.clone())))
-    }
-
-    /// Whether `leaf` has version 1, and its issuer is a user's CA that has not expired at `time`.
-    fn trusts_version_1(&self, leaf: &[u8], time: UnixTime) -> bool {
-        let leaf = Version1::parse(leaf).filter(|_| !self.needs_crls);
-        let listed = self.listed.iter().filter_map(|der| parse(der).ok());
-        let mut issuers = listed.filter(|issuer| !has_expired(issuer, time));
-        leaf.is_some_and(|leaf| {
-            issuers
-                .any(|issuer| !self.is_revoked(&issuer) && leaf.is_issued_by(&issuer, &ALGORITHMS))
-        })
-    }
-
-    /// Checks that `leaf` is valid at `now`, and is listed or has a CA that has not expired at
-    /// `cas_at`.
-    fn check_issuer(
-        &self,
-        leaf: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-        cas_at: UnixTime,
-    ) -> Result<(), Error> {
-        if self.listed.iter().any(|listed| listed == leaf) || self.trusts_version_1(leaf, cas_at) {
-            return Ok(check_validity(leaf, now)?);
-        }
-        self.roots.verify(leaf, intermediates, now, cas_at)
-    }
-
-    /// Why [`Self::check_issuer`] has refused `chain`, which is not empty. Its `error` would call an
-    /// expired CA unknown.
-    fn explain(&self, error: Error, chain: &[CertificateDer<'_>], now: UnixTime) -> Error {
-        let expired = self.expired_cas(now);
-        let certificates = chain.iter().filter_map(|der| parse(der).ok());
-        let mut issuers = certificates.map(|certificate| certificate.issuer().to_string());
-        let Some(subject) = issuers.find(|issuer| expired.contains(issuer)) else {
-            return error;
-        };
-        let before_any_expiry = UnixTime::since_unix_epoch(Duration::ZERO);
-        match self.check_issuer(&chain[0], &chain[1..], now, before_any_expiry) {
-            Ok(()) => ExpiredCa { subject }.into(),
-            Err(other) => other,
-        }
     }
 
     /// Logs each of the user's CAs that has expired, and returns whether there are any.
@@ -192,9 +134,9 @@ impl ClientVerifier {
 
     /// The subjects of the user's CAs that have expired at `now`.
     pub fn expired_cas(&self, now: UnixTime) -> Vec<String> {
-        let listed = self.listed.iter().filter_map(|der| parse(der).ok());
-        let cas = listed.filter(|ca| may_issue(ca) && has_expired(ca, now));
-        cas.map(|ca| ca.subject().to_string()).collect()
+        let cas = self.roots.cas();
+        let expired = cas.filter(|(ca, origin)| *origin == Origin::User && has_expired(ca, now));
+        expired.map(|(ca, _)| ca.subject().to_string()).collect()
     }
 
     /// Whether the cluster's CA has issued `chain` to a node.
@@ -209,17 +151,20 @@ impl ClientVerifier {
         identities: &[&str],
         now: UnixTime,
     ) -> bool {
-        let (Some(cluster), Some((leaf, rest))) = (&self.nodes, chain.split_first()) else {
+        let Some((leaf, rest)) = chain.split_first() else {
             return false;
         };
         let names = dns_names(leaf).unwrap_or_default();
         names.iter().any(|name| identities.contains(&name.as_str()))
-            && cluster.verify_client_cert(leaf, rest, now).is_ok()
+            && self.cluster.verify(self.peer, leaf, rest, now).is_ok()
     }
 
-    /// Applies the revocation list and the allowed host names to a chain, which is not empty.
-    fn check_restrictions(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
-        for certificate in chain {
+    /// Applies the revocation list and the allowed host names to a chain that ends in `root`.
+    fn check_restrictions(&self, chain: &[CertificateDer<'_>], root: &[u8]) -> Result<(), Error> {
+        // A client's certificate of version 1 counts as a CA, and must not outlive its revocation.
+        let is_old = is_version_1(&parse(root)?) || is_version_1(&parse(&chain[0])?);
+        let presented = chain.iter().map(AsRef::as_ref);
+        for certificate in presented.chain(is_old.then_some(root)) {
             if self.is_revoked(&parse(certificate)?) {
                 return Err(CertificateError::Revoked.into());
             }
@@ -227,11 +172,8 @@ impl ClientVerifier {
         let Some(hostnames) = &self.hostnames else {
             return Ok(());
         };
-        let leaf = readable(&chain[0]);
-        let leaf = ParsedCertificate::try_from(&leaf)?;
-        let is_allowed = hostnames
-            .iter()
-            .any(|hostname| verify_server_name(&leaf, hostname).is_ok());
+        let leaf = LenientLeaf::new(&chain[0])?;
+        let is_allowed = hostnames.iter().any(|name| leaf.check_name(name).is_ok());
         let refusal = Error::from(CertificateError::NotValidForName);
         is_allowed.then_some(()).ok_or(refusal)
     }
@@ -265,12 +207,11 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let chain = [std::slice::from_ref(leaf), intermediates].concat();
-        self.check_issuer(leaf, intermediates, now, now)
-            .map_err(|error| self.explain(error, &chain, now))?;
+        let root = self.roots.verify(self.peer, leaf, intermediates, now)?;
         if self.is_issued_by_cluster(&chain, &CONTROL_IDENTITIES, now) {
             return Err(CertificateError::ApplicationVerificationFailure.into());
         }
-        match self.check_restrictions(&chain) {
+        match self.check_restrictions(&chain, root) {
             // The user's restrictions must not keep nodes from forwarding.
             Err(error) if !self.is_issued_by_cluster(&chain, &[NODE_IDENTITY], now) => Err(error),
             _ => Ok(ClientCertVerified::assertion()),
@@ -280,35 +221,19 @@ impl ClientCertVerifier for ClientVerifier {
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match Version1::parse(certificate) {
-            Some(old) => old.verify_tls12(message, signature, &ALGORITHMS),
-            None => crypto::verify_tls12_signature(
-                message,
-                &readable(certificate),
-                signature,
-                &ALGORITHMS,
-            ),
-        }
+        signature::verify_tls12(message, leaf, signed)
     }
 
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match Version1::parse(certificate) {
-            Some(old) => old.verify_tls13(message, signature, &ALGORITHMS),
-            None => crypto::verify_tls13_signature(
-                message,
-                &readable(certificate),
-                signature,
-                &ALGORITHMS,
-            ),
-        }
+        signature::verify_tls13(message, leaf, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -3,12 +3,12 @@ use standby_testkit::Ca;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::*;
-use crate::tls::PemFile;
+use crate::tls::{ClientVerifier, Origin, PemFile, Roots};
 
 fn trusting(cas: &[&Ca]) -> Arc<dyn ClientCertVerifier> {
     let bundle: String = cas.iter().map(|ca| ca.own.0.as_str()).collect();
     let file = PemFile::new("--flag", "ca.crt".into(), bundle.as_bytes());
-    file.chain_verifier().unwrap()
+    Arc::new(ClientVerifier::new(Roots::of(&file, Origin::User).unwrap()))
 }
 
 /// The server's and the client's end of a connection with a certificate of `ca`.

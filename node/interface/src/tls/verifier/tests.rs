@@ -1,12 +1,17 @@
 mod expiry;
 mod lenient;
+mod limits;
 mod openssl;
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::pem::PemObject as _;
 use standby_testkit::{Ca, Pair};
 
 use super::*;
 use crate::tls::certificate::expires_unix;
+use crate::tls::path::{Cause, Refusal};
 
 /// The verifiers of etcd and of ZEO for the same certificates and revocation lists.
 fn verifiers(listed: &[&Pair], revoked: &[(&Ca, u64)]) -> [ClientVerifier; 2] {
@@ -41,13 +46,19 @@ fn verify(verifier: &ClientVerifier, client: &Pair) -> Result<(), Error> {
     verify_at(verifier, client, UnixTime::now())
 }
 
-/// The subject of the expired CA for which a client was refused.
-fn expired_ca(result: Result<(), Error>) -> Option<String> {
+/// Why a path was refused, and the subject of the certificate that objected.
+fn refusal<T>(result: Result<T, Error>) -> Option<(Cause, String)> {
     let Err(Error::InvalidCertificate(CertificateError::Other(other))) = result else {
         return None;
     };
-    let cause = other.0.downcast_ref::<ExpiredCa>();
-    cause.map(|cause| cause.subject.clone())
+    let refusal = other.0.downcast_ref::<Refusal>()?;
+    Some((refusal.cause, refusal.subject.clone()))
+}
+
+/// The subject of the expired CA for which a client was refused.
+fn expired_ca(result: Result<(), Error>) -> Option<String> {
+    let (cause, subject) = refusal(result)?;
+    (cause == Cause::ExpiredCa).then_some(subject)
 }
 
 /// The last second in which `certificate` is valid, and the next one.

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use rustls::sign::SingleCertAndKey;
+use standby_interface::tls::{Origin, PemError, PemFile, Roots, ServerVerifier};
 use standby_zeo_protocol::limits::HANDSHAKE_BYTES_MAX;
 use standby_zeo_protocol::{Decoder, Encoding, frame};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -71,44 +72,26 @@ impl Tls {
         identity: Option<(&[u8], &[u8])>,
         server_name: &str,
     ) -> Result<Self, ClientError> {
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates(ca, "the CA")? {
-            roots.add(certificate).map_err(invalid("the CA"))?;
-        }
-        let builder = ClientConfig::builder().with_root_certificates(roots);
-        let config = match identity {
-            Some((chain, key)) => {
-                let chain = certificates(chain, "the client certificate")?;
-                let key = PrivateKeyDer::from_pem_slice(key).map_err(invalid("the client key"))?;
-                builder
-                    .with_client_auth_cert(chain, key)
-                    .map_err(invalid("the client key"))?
-            }
-            None => builder.with_no_client_auth(),
+        const INVALID: &str = "invalid TLS configuration";
+        let file = |name: &str, pem| PemFile::new(INVALID, name.into(), pem);
+        let invalid = |error: PemError| ClientError::Tls(error.to_string());
+        let verifier = ServerVerifier {
+            roots: Roots::of(&file("the CA's file", ca), Origin::User).map_err(invalid)?,
+            admits_nameless: true,
         };
-        let server_name = server_name
-            .to_owned()
-            .try_into()
-            .map_err(invalid("the server name"))?;
+        let mut config = verifier.into_config();
+        if let Some((chain, key)) = identity {
+            let chain = file("the client's certificate file", chain);
+            let identity = chain.with_key(&file("the client's key file", key));
+            let identity = SingleCertAndKey::from(identity.map_err(invalid)?);
+            config.client_auth_cert_resolver = Arc::new(identity);
+        }
+        let server_name = ServerName::try_from(server_name.to_owned())
+            .map_err(|error| ClientError::Tls(format!("{INVALID}: the server name: {error}")))?;
         Ok(Self {
             config: Arc::new(config),
             server_name,
         })
-    }
-}
-
-fn invalid<E: ToString>(what: &str) -> impl FnOnce(E) -> ClientError {
-    move |error| ClientError::Tls(format!("{what}: {}", error.to_string()))
-}
-
-fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, ClientError> {
-    let found: Vec<_> = CertificateDer::pem_slice_iter(pem)
-        .collect::<Result<_, _>>()
-        .map_err(invalid(what))?;
-    if found.is_empty() {
-        Err(invalid(what)("no PEM certificate found"))
-    } else {
-        Ok(found)
     }
 }
 

@@ -90,7 +90,7 @@ fn its_issuer_dates_and_revocation_are_checked() {
                 &client,
                 UnixTime::since_unix_epoch(Duration::ZERO),
             );
-            assert_eq!(early, Err(CertificateError::NotValidYet.into()));
+            assert!(early.unwrap_err().to_string().contains("not valid yet"));
             let late = verify_at(&verifier, &client, after_the_ca);
             assert_eq!(expired_ca(late).unwrap(), "CN=ca");
         }
@@ -107,7 +107,7 @@ fn no_changed_byte_of_it_is_accepted() {
     let ca = Ca::new("ca");
     let [verifier, _] = verifiers(&[&ca.own], &[]);
     let original = der(&issue(&ca, with_all));
-    let copy = readable(&original);
+    let copy = LenientLeaf::new(&original).unwrap().copy;
     let altered = (0..original.len()).map(|at| {
         let mut altered = original.to_vec();
         altered[at] ^= 1;

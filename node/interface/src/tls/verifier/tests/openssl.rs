@@ -3,12 +3,12 @@
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{
-    ALL_VERSIONS, ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection,
+    ALL_VERSIONS, ClientConnection, Connection, ServerConfig, ServerConnection,
     SupportedProtocolVersion,
 };
 
 use super::*;
-use crate::tls::handshake_remedy;
+use crate::tls::{ServerVerifier, handshake_remedy};
 
 /// A file with a certificate and, if a test needs it, the key.
 fn fixture(name: &str) -> Pair {
@@ -48,13 +48,11 @@ pub(super) fn handshake(
             .with_protocol_versions(&[version])?
             .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(identity(server));
-    let client =
-        ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
-            .with_protocol_versions(&[version])?
-            .with_root_certificates(file(&ca.0).roots().unwrap())
-            .with_client_cert_resolver(identity(client));
+    let verifier = ServerVerifier::new(Roots::of(&file(&ca.0), Origin::User).unwrap());
+    let mut config = verifier.into_config();
+    config.client_auth_cert_resolver = identity(client);
     let mut ends: [Connection; 2] = [
-        ClientConnection::new(client.into(), "server".try_into().unwrap())?.into(),
+        ClientConnection::new(config.into(), "server".try_into().unwrap())?.into(),
         ServerConnection::new(server.into())?.into(),
     ];
     while ends.iter().any(|end| end.is_handshaking()) {
@@ -100,10 +98,8 @@ fn version_1_client_needs_a_valid_unrevoked_certificate_of_an_unconstrained_ca()
         }
     }
     for verifier in verifiers(&[&fixture("no-ca")], &[]) {
-        assert_eq!(
-            verify(&verifier, &client),
-            Err(CertificateError::UnknownIssuer.into())
-        );
+        let (cause, _) = refusal(verify(&verifier, &client)).unwrap();
+        assert_eq!(cause, Cause::MayNotIssue);
     }
 }
 
@@ -143,6 +139,7 @@ fn ecdsa_works_with_every_curve_and_hash_but_not_with_another_key() {
         assert_eq!(handshake([&ca, &leaf, &leaf], version), Ok(()));
         let refusal = Err(CertificateError::BadSignature.into());
         assert_eq!(handshake([&ca, &leaf, &other_key], version), refusal);
+        assert_eq!(handshake([&ca, &other_key, &leaf], version), refusal);
     }
 }
 
