@@ -15,7 +15,7 @@ spec:
   # deletionProtection: true
   # true deletes the pods and keeps the volumes and the view.
   hibernated: false
-  # Converts an etcd cluster of an earlier version to segments. That rules out a rollback.
+  # Every cluster has this format level. A later version may offer a higher one.
   formatLevel: 5
   # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
   durability: Strict

@@ -17,7 +17,7 @@ use etcd_client::{
 };
 use standby_control::v1::MirrorGoal;
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster};
-use support::{Build, FOLLOWER, LEVEL_1, Node, PASSWORD, STANDALONE, output};
+use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
 /// The longest TTL that etcd allows, so that no lease ever expires in a test.
@@ -41,12 +41,7 @@ async fn main() -> Result<()> {
     let build = Build {
         binary: &binary,
         interface: Interface::Etcd,
-        node: STANDALONE,
-    };
-    write_tables_fixture(build, &fixture.join("tables")).await?;
-    let build = Build {
         node: FOLLOWER,
-        ..build
     };
     write_migrated_fixture(build, &fixture.join("migrated")).await
 }
@@ -120,21 +115,6 @@ async fn write_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
         Interface::Zeo => drop(node.run_zeo_client("write_tail")?),
     }
     build.archive(&node, &scratch.backups).await?;
-    let expected = node.contents().await?;
-    drop(node);
-    scratch.finish(&expected, fixture)
-}
-
-/// An etcd volume at format level 1, which has no backups.
-async fn write_tables_fixture(build: Build<'_>, fixture: &Path) -> Result<()> {
-    let scratch = Scratch::new()?;
-    let node = Node::start_with(build, &scratch.data_dir, &[LEVEL_1])?;
-    write_history(&mut node.client().await?).await?;
-    node.process.stop()?;
-    scratch.save_engine()?;
-
-    let node = Node::start_with(build, &scratch.data_dir, &[LEVEL_1])?;
-    write_tail(&mut node.client().await?).await?;
     let expected = node.contents().await?;
     drop(node);
     scratch.finish(&expected, fixture)

@@ -162,9 +162,7 @@ pub struct Config {
     #[arg(long, env = "STANDBY_LOG_SEGMENT_BYTES", value_name = "BYTES", value_parser = segment_bytes)]
     pub log_segment_bytes: Option<u64>,
 
-    /// Raise a standalone node's format level to this. Level 5 converts etcd's data to segments in
-    /// the background, after which versions up to 0.2.0 cannot open it. Default: 5 for a new etcd
-    /// database, and otherwise unchanged.
+    /// Raise a standalone node's format level to this. 1 to 5 all mean 5, which every node has.
     #[arg(long, env = "STANDBY_FORMAT_LEVEL", value_name = "LEVEL", requires = "standalone",
           value_parser = clap::value_parser!(u32).range(1..=i64::from(LEVEL_MAX)))]
     pub format_level: Option<u32>,

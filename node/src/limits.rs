@@ -221,8 +221,6 @@ pub const QUIESCE_MS: u64 = 50;
 pub const SHUTDOWN_SWITCHOVER_MS: u64 = 10_000;
 /// Timeout for a client's switchover request. Matches etcd's.
 pub const SWITCHOVER_REQUEST_MS: u64 = 7_000;
-/// How long a client's call waits for the format level that it needs.
-pub const LEVEL_TIMEOUT_MS: u64 = 10_000;
 /// Grace period for requests in flight at shutdown.
 pub const DRAIN_MS: u64 = 2_000;
 /// Timeout for a status query to the driver.

@@ -18,8 +18,7 @@ use prometheus::Registry;
 use standby_core::replica::Input;
 use standby_core::{Epoch, View};
 use standby_interface::{
-    Bypasses, Departures, Interface, LEVEL_2, ListenAddress, OutcomeOf, Port, Role, RoleInfo,
-    ServeParts,
+    Bypasses, Departures, Interface, ListenAddress, OutcomeOf, Port, Role, RoleInfo, ServeParts,
 };
 use standby_store::volume::FeedSettings;
 use tokio::net::TcpListener;
@@ -335,7 +334,6 @@ impl<I: Interface> Engine<I> {
             "--feed-listen is {address}, but must be a loopback address with --standalone, because \
              the feed has no TLS then"
         );
-        self.send(Command::Notification(Notification::RaiseLevel(LEVEL_2)));
         self.shared
             .feed
             .settings

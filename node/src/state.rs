@@ -123,6 +123,7 @@ fn truncate_journal<I: Interface>(
     let truncated = FjallEngine::truncate_unmarked_journal(&dir.path, |copy| {
         let copy = Directory {
             path: copy.to_owned(),
+            leftovers: Leftovers::Keep,
             ..dir.clone()
         };
         let applied = I::open(options, &copy).map(|(_, state)| state.applied());
@@ -231,7 +232,13 @@ impl StateDir for Directory {
             keeps_leftovers: true,
             ..options.clone()
         };
-        let opened = FjallEngine::open(path, &options);
+        let opened = FjallEngine::open(path, &options).and_then(|engine| {
+            // A state that is only read keeps its tables, so a refused start and `repair` need no space.
+            if self.leftovers == Leftovers::Discard {
+                engine.convert()?;
+            }
+            Ok(engine)
+        });
         let engine = Arc::new(Checked {
             engine: opened.map_err(|error| MachineError::Storage(error.into()))?,
             policy: Arc::clone(&self.policy),

@@ -201,12 +201,7 @@ async fn measure(
                 let measured = match *name {
                     json::NAME if side == "etcd" => json::once(&gateways.join(",")).await?,
                     json::NAME => json::once(endpoints).await?,
-                    PUT_100_AUTH => {
-                        pair.raise_level().await.map_err(|error| {
-                            Error::Unexpected(format!("cannot raise the format level: {error:#}"))
-                        })?;
-                        Box::pin(auth::once_as_user(programs, endpoints, load)).await?
-                    }
+                    PUT_100_AUTH => Box::pin(auth::once_as_user(programs, endpoints, load)).await?,
                     _ => once(programs, endpoints, load).await?,
                 };
                 report.entry((name, side)).or_default().push(measured);

@@ -224,8 +224,7 @@ impl Operator {
                 await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
                 previous_primary_stopped: commands.previous_stopped,
                 peers: commands.peers.iter().map(peer).collect(),
-                level: commands.level.unwrap_or_default(),
-                may_convert: commands.may_convert.as_ref() == Some(name),
+                level: commands.level,
                 ..v1::PushView::default()
             };
             stream.set_commands(commands.for_node(name, Arc::new(push)));

@@ -255,7 +255,7 @@ scenarios! {
 
     lifecycle::upgrade_with_relay: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
-    lifecycle::upgrade_from_release: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
+    lifecycle::upgrade_from_release: Full.both_interfaces().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
 }
 
 fn main() -> ExitCode {

@@ -50,8 +50,7 @@ pub enum EntryKind {
     Open,
     /// A command of the client protocol.
     Data,
-    /// The primary's wall clock, for restores to a point in time. It changes no state, and needs
-    /// format level 2.
+    /// The primary's wall clock, for restores to a point in time. It changes no state.
     Clock,
 }
 

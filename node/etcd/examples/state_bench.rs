@@ -10,10 +10,10 @@ use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_etcd::command;
 use standby_etcd::pb::etcdserverpb::{PutRequest, RangeRequest};
-use standby_etcd::state::{EtcdState, EventSink, HOT_KEYS_FROM};
+use standby_etcd::state::{EtcdState, EventSink, engine_options};
 use standby_etcd::watch::RevisionEvents;
 use standby_interface::StateMachine;
-use standby_store::engine::{Engine, FjallEngine, FjallOptions, MemoryEngine};
+use standby_store::engine::{Engine, FjallEngine, MemoryEngine};
 
 const PUTS: u64 = 100_000;
 const GROUP: usize = 32;
@@ -83,8 +83,7 @@ fn main() {
         }
         if wanted != "memory" {
             let dir = tempfile::tempdir().expect("create temp dir");
-            let options = FjallOptions::with_hot_keys_from(HOT_KEYS_FROM);
-            let engine = FjallEngine::open(dir.path(), &options).expect("open engine");
+            let engine = FjallEngine::open(dir.path(), &engine_options()).expect("open engine");
             measure("fjall", keys, Arc::new(engine));
         }
     }

@@ -11,7 +11,7 @@ pub use crate::pb::commandpb::command::Command;
 use crate::pb::commandpb::{
     AuthChange, Command as Envelope, Compact, GrantLease, RevokeLease, Sweep,
 };
-use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, TxnRequest};
+use crate::pb::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest, request_op};
 use crate::pb::mirrorpb::{Mirror, mirror::Step};
 
 /// The encoding version, stored in the first byte. A node stops on an unknown value, which a newer
@@ -190,10 +190,20 @@ pub fn sweep() -> Command {
     Command::Sweep(Sweep {})
 }
 
-/// Changes users or roles. This needs format level 2.
+/// Changes users or roles.
 #[must_use]
 pub fn auth(change: Change) -> Command {
     Command::Auth(AuthChange {
         change: Some(change),
     })
+}
+
+/// The comparisons and operations of a transaction, at all levels of nesting.
+pub(crate) fn operations(txn: &TxnRequest) -> usize {
+    let of = |op: &RequestOp| match &op.request {
+        Some(request_op::Request::RequestTxn(nested)) => 1 + operations(nested),
+        _ => 1,
+    };
+    let ops = txn.success.iter().chain(&txn.failure);
+    txn.compare.len() + ops.map(of).sum::<usize>()
 }

@@ -6,7 +6,7 @@ use standby_core::texts::etcd::{
     COMPACTED, DOES_NOT_FIT, FUTURE_REVISION, LARGER_THAN, MIRRORING, SPACE_EXCEEDED,
     STANDBY_PREFIX, TOO_LARGE, TOO_MANY_OPERATIONS, TOO_MANY_REQUESTS,
 };
-use standby_interface::{LevelError, Limit, ReplicationError};
+use standby_interface::{Limit, ReplicationError};
 use tonic::{Code, Status};
 
 pub use self::auth::AuthError;
@@ -96,9 +96,6 @@ pub enum EtcdError {
     TxnTooDeep,
     #[error(transparent)]
     Auth(#[from] AuthError),
-    /// Specific to Standby: a node is too old for the command, or the operator is down.
-    #[error("{STANDBY_PREFIX} {0}")]
-    Level(#[from] LevelError),
     /// Specific to Standby: only the mirror changes the state.
     #[error(
         "{STANDBY_PREFIX} the cluster {MIRRORING}, and serves only watches and serializable reads \
@@ -182,7 +179,6 @@ impl EtcdError {
             | Self::LeaderChanged
             | Self::Stopped
             | Self::Timeout
-            | Self::Level(_)
             | Self::Mirroring
             | Self::ListingExpired
             | Self::NotApplied => Code::Unavailable,

@@ -81,11 +81,6 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         |node| node.view().retained_bytes(),
     )?;
     gauge(
-        "standby_etcd_converted",
-        "1 if etcd's data is stored in segments.",
-        |node| node.view().has_segments().into(),
-    )?;
-    gauge(
         "standby_etcd_client_memory_bytes",
         "Memory that is charged for connections, calls, watchers, requests and unwritten frames.",
         |node| node.view().memory().client_bytes(),

@@ -27,9 +27,7 @@ pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
     OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
-pub use machine::{
-    Conversion, Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine,
-};
+pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::{
     SocketMemory, cgroup_memory_limit, observe_memory, report_memory, resident_bytes,
 };
@@ -39,8 +37,8 @@ pub use port::{
 };
 pub use refusals::Limit;
 pub use replication::{
-    LEVEL_2, LEVEL_3, LEVEL_4, LEVEL_5, LEVEL_MAX, LevelError, LevelFuture, MemberInfo,
-    Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    LEVEL_MAX, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
+    StatusInfo,
 };
 pub use site_secrets::SiteSecrets;
 pub use standby_slots::{LogLimit, Slot, Slots, accept, probe_port, rate_limited};

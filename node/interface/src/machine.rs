@@ -64,18 +64,6 @@ pub struct Jump {
     pub entries: u64,
 }
 
-/// The progress of converting a state's files to the layout of format level 5.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Conversion {
-    /// The state has that layout already, or cannot convert now.
-    #[default]
-    None,
-    /// The state waits for permission to convert.
-    Waiting,
-    /// The state is converting in the background.
-    Running,
-}
-
 /// A deterministic state machine over the commit log. It receives only committed entries, once each
 /// and in order, so nothing applied is ever undone (V6). Timestamps, identifiers and random values
 /// are chosen on the primary and carried in the payload.
@@ -109,13 +97,6 @@ pub trait StateMachine: Send + 'static {
     /// any to look at. It lets a node finish such work when no entries arrive.
     fn clean_up(&mut self) -> Result<bool, MachineError> {
         Ok(false)
-    }
-
-    /// Converts the state to the layout of format level 5. The node must have stored that level. An
-    /// empty state converts at once, and any other only with `may_start`. Call this again to follow the
-    /// progress.
-    fn convert(&mut self, _may_start: bool) -> Conversion {
-        Conversion::None
     }
 
     /// Makes the applied state durable and returns its position. The log may be released up to

@@ -8,17 +8,9 @@ use standby_core::texts::DISK_TOO_FULL;
 use standby_core::{ClusterId, Epoch, NodeId, Position};
 use tokio::sync::watch;
 
-/// The format level of clock entries, and of etcd's auth and alarms.
-pub const LEVEL_2: u32 = 2;
-/// The format level of a cluster that began by following another etcd.
-pub const LEVEL_3: u32 = 3;
-/// The format level of a forced cutover.
-pub const LEVEL_4: u32 = 4;
-/// The format level at which etcd's records are stored in segments.
-pub const LEVEL_5: u32 = 5;
 /// The highest format level that this build can read. Raise it with every new entry kind, command
-/// or snapshot part, and write those only once [`Replication::level`] has reached it.
-pub const LEVEL_MAX: u32 = LEVEL_5;
+/// or snapshot part, and write those only once the node has stored that level.
+pub const LEVEL_MAX: u32 = 5;
 
 /// A node's current role, as it affects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,22 +139,6 @@ pub struct StatusInfo {
 pub type ReplicationFuture<'a, T> =
     Pin<Box<dyn Future<Output = Result<T, ReplicationError>> + Send + 'a>>;
 
-/// The format level was not raised in time; nothing was written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "this call needs format level {level}, which the cluster did not reach within {after_ms} ms; \
-     the operator raises it once every node runs a version that supports it"
-)]
-pub struct LevelError {
-    /// The requested level.
-    pub level: u32,
-    /// The timeout.
-    pub after_ms: u64,
-}
-
-/// The future returned by [`Replication::require_level`].
-pub type LevelFuture<'a> = Pin<Box<dyn Future<Output = Result<(), LevelError>> + Send + 'a>>;
-
 /// Replication, as a protocol server sees it. `O` is the state machine's outcome.
 pub trait Replication<O>: Send + Sync + 'static {
     /// Writes `payload` to the log, and resolves once it is committed (V1) and applied locally. The
@@ -204,18 +180,6 @@ pub trait Replication<O>: Send + Sync + 'static {
 
     /// The current replication status.
     fn status(&self) -> StatusInfo;
-
-    /// The format level that commands may use. It never decreases. The default suits a log that no
-    /// other build reads.
-    fn level(&self) -> u32 {
-        LEVEL_MAX
-    }
-
-    /// Resolves once commands may use `level`. Below it, a cluster node asks the operator to raise
-    /// the level, and a standalone node raises it by itself. That rules out a rollback.
-    fn require_level(&self, _level: u32) -> LevelFuture<'_> {
-        Box::pin(async { Ok(()) })
-    }
 }
 
 impl<O: 'static, R: Replication<O> + ?Sized> Replication<O> for Arc<R> {
@@ -249,13 +213,5 @@ impl<O: 'static, R: Replication<O> + ?Sized> Replication<O> for Arc<R> {
 
     fn status(&self) -> StatusInfo {
         (**self).status()
-    }
-
-    fn level(&self) -> u32 {
-        (**self).level()
-    }
-
-    fn require_level(&self, level: u32) -> LevelFuture<'_> {
-        (**self).require_level(level)
     }
 }

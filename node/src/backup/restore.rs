@@ -10,7 +10,7 @@ use standby_archive::replay::machine_error;
 use standby_archive::{Catalog, Error, Result, Store, target};
 use standby_control::archive::{INVALID_SNAPSHOT, NO_ARCHIVE, RESTORED, VOLUME_ERROR};
 use standby_core::{ClusterId, Epoch, Index, Position};
-use standby_interface::{Interface, Jump, LEVEL_5, MachineError, Rebase, StateMachine};
+use standby_interface::{Interface, Jump, MachineError, Rebase, StateMachine};
 use standby_store::engine::FjallEngine;
 use standby_store::volume::{Restore, Volume};
 
@@ -167,19 +167,9 @@ fn leave_empty(store: &Store, volume: &mut Volume) -> Result<Outcome> {
 }
 
 /// Discards what an earlier attempt has left.
-fn empty_state<I: Interface>(
-    options: &Options,
-    volume: &Volume,
-    flags: &I::Options,
-) -> Result<(I, I::Machine)> {
+fn empty_state<I: Interface>(volume: &Volume, flags: &I::Options) -> Result<(I, I::Machine)> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
-    let (interface, mut machine) = open_state::<I>(volume, flags)?;
-    // The state can use segments at once, because no node opens the volume before the restore has
-    // stored its level.
-    if options.level() >= LEVEL_5 {
-        machine.convert(true);
-    }
-    Ok((interface, machine))
+    open_state::<I>(volume, flags)
 }
 
 /// Fills a state from a snapshot file or an archive.
@@ -191,7 +181,7 @@ async fn fill<I: Interface>(
     let Some(path) = &options.etcd_snapshot else {
         return archived::fill::<I>(options, volume, flags).await;
     };
-    let (interface, mut machine) = empty_state::<I>(options, volume, flags)?;
+    let (interface, mut machine) = empty_state::<I>(volume, flags)?;
     let filled = import(options, path, &interface, &mut machine).await?;
     Ok((machine, filled))
 }
@@ -202,7 +192,7 @@ async fn copy_running(
     volume: &Volume,
     flags: &EtcdOptions,
 ) -> Result<(<Etcd as Interface>::Machine, Filled)> {
-    let (etcd, mut machine) = empty_state::<Etcd>(options, volume, flags)?;
+    let (etcd, mut machine) = empty_state::<Etcd>(volume, flags)?;
     let bootstrap = standby_mirror::Bootstrap {
         source: &options.source,
         dir: &options.data_dir,

@@ -8,7 +8,7 @@ use standby_core::compat;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
-use standby_interface::{Conversion, ZeoStatus};
+use standby_interface::ZeoStatus;
 use standby_store::log::LogReader;
 
 use super::Session;
@@ -49,7 +49,6 @@ impl Session {
         let memory = &self.shared.memory;
         let memory_full = memory.full.load(Ordering::Relaxed);
         let inodes = *self.shared.disk.inodes.lock();
-        let conversion = *self.shared.state.conversion.lock();
         let refusal = status.refusal.as_ref();
         let peers = status.peers.iter();
         v1::Report {
@@ -102,7 +101,6 @@ impl Session {
             features: compat::FEATURES.map(str::to_owned).into(),
             level_max: self.shared.setup.capabilities.level_max,
             level: self.shared.level(),
-            wants_level: self.shared.wanted_level(),
             archive: None,
             mirror: None,
             mirroring: (self.mirror.is_mirroring)(),
@@ -115,8 +113,7 @@ impl Session {
             tenant_full: self.shared.interface.tenant_full.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state.disk_bytes),
             blob_bytes: *self.shared.disk.blob_bytes.lock(),
-            awaits_conversion: conversion == Conversion::Waiting,
-            converting: conversion == Conversion::Running,
+            awaits_conversion: false,
             has_holes: self.shared.state.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),

@@ -137,8 +137,6 @@ impl Session {
         match order.order {
             Some(v1::order::Order::PushView(push)) => {
                 let raised = self.raise_level(push.level);
-                let may_convert = &self.shared.control.may_convert;
-                may_convert.store(push.may_convert, std::sync::atomic::Ordering::Relaxed);
                 let taken = raised.and(self.configure_feed(&push));
                 let taken = taken.and(self.configure_scrub(&push));
                 let hosts = push.hosts_without_relay.iter().cloned();

@@ -9,7 +9,7 @@ use futures::{SinkExt as _, StreamExt as _};
 use standby_core::feed::limits::{DIAL_TIMEOUT, PING_EVERY, SILENT_AFTER};
 use standby_core::feed::{Failure, Reply, Request, Source};
 use standby_core::{Index, Micros};
-use standby_store::volume::FIRST_LEVEL;
+use standby_store::volume::LEVEL_MIN;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, timeout};
@@ -70,7 +70,7 @@ impl Client {
             frames: FramedRead::new(read, codec(PEER_MESSAGE_BYTES)),
             outgoing,
             _writer: AbortOnDropHandle::new(tokio::spawn(keep_alive(write, queue, build, ping))),
-            level: FIRST_LEVEL,
+            level: LEVEL_MIN,
         })
     }
 

@@ -9,9 +9,7 @@ use standby_archive::Stamp;
 use standby_core::feed::{Action, BaseInfo, Failure, FailureKind, Publisher, Reply, Request};
 use standby_core::replica::Input;
 use standby_core::{Epoch, Index, LogOutline, Position};
-use standby_interface::LEVEL_2;
 use standby_store::log::LogError;
-use standby_store::volume::FIRST_LEVEL;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
@@ -51,7 +49,7 @@ pub(super) async fn serve<O: Send + 'static>(
         subscriber: None,
         registration: None,
         sending: Sending::Nothing,
-        sent_level: FIRST_LEVEL,
+        sent_level: 0,
         is_base: false,
     };
     if let Err(error) = connection.run(read).await {
@@ -103,7 +101,7 @@ struct Connection<'a, O, W> {
     /// Lists an accepted subscriber in reports, and retains the log for it.
     registration: Option<Registration<'a>>,
     sending: Sending,
-    /// The highest format level sent.
+    /// The highest format level sent; zero at first.
     sent_level: u32,
     /// The subscriber is an archiver that takes a base backup.
     is_base: bool,
@@ -283,9 +281,6 @@ impl<O: Send + 'static, W: AsyncWrite + Unpin> Connection<'_, O, W> {
             Failure::new(FailureKind::OtherInterface, detail)
         } else if let Err(unsupported) = build.capabilities.check_level(level) {
             Failure::new(FailureKind::NewerFormat, unsupported.to_string())
-        } else if self.is_base && level < LEVEL_2 {
-            // The log after the base would have no clock entries.
-            Failure::unreachable("backups need format level 2, which the cluster has not reached")
         } else {
             return Ok(());
         };

@@ -17,7 +17,7 @@ use std::vec;
 
 use crossbeam_channel::Sender;
 use standby_core::{Entry, Index, Position};
-use standby_interface::{LEVEL_5, MachineError, ReplicationError, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, ReplicationError, SnapshotSource, StateMachine};
 use standby_store::log::LogReader;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::UnboundedSender;
@@ -149,10 +149,6 @@ impl<M: StateMachine> ApplyThread<M> {
                 .min(cleanup_due)
                 .saturating_duration_since(Instant::now());
             let job = self.jobs.next_within(wait);
-            // An empty state converts at no cost, but only before its first entry.
-            if self.machine.applied() == Position::START {
-                self.convert();
-            }
             match job {
                 Ok(Some(ApplyJob::Apply {
                     through,
@@ -217,9 +213,6 @@ impl<M: StateMachine> ApplyThread<M> {
     /// Takes one step of the state's cleanup, and returns when the next one is due.
     fn clean_up(&mut self, snapshots: &Snapshots) -> Instant {
         let mut pause_ms = CLEANUP_POLL_MS;
-        // This also runs during a resync and on a full disk, so that the node reports when it has stopped
-        // converting, and the operator can let another node convert.
-        self.convert();
         if !snapshots.is_restoring() && may_apply(&self.shared) {
             self.shared.state.applying.start();
             let worked = self.machine.clean_up();
@@ -229,20 +222,6 @@ impl<M: StateMachine> ApplyThread<M> {
             }
         }
         Instant::now() + Duration::from_millis(pause_ms)
-    }
-
-    /// Lets the state change its layout once the format level allows it, and reports the progress.
-    fn convert(&mut self) {
-        let shared = &self.shared;
-        if shared.level() < LEVEL_5 {
-            return;
-        }
-        let may_start =
-            shared.setup.standalone || shared.control.may_convert.load(Ordering::Relaxed);
-        let conversion = self.machine.convert(may_start);
-        if std::mem::replace(&mut *shared.state.conversion.lock(), conversion) != conversion {
-            self.notify(Notification::ReportNow);
-        }
     }
 
     fn close(&mut self, done: &Sender<()>) {

@@ -1,22 +1,12 @@
 //! What a node's build supports, as listed in its reports and handshakes.
 
 use standby_interface::LEVEL_MAX;
-use standby_store::volume::FIRST_LEVEL;
 
-/// What a node's build supports.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What a node's build supports. The default is for a peer that lists nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
     /// The highest format level that the node can read.
     pub level_max: u32,
-}
-
-/// The capabilities of a build that lists none.
-impl Default for Capabilities {
-    fn default() -> Self {
-        Self {
-            level_max: FIRST_LEVEL,
-        }
-    }
 }
 
 impl Capabilities {

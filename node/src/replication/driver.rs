@@ -72,6 +72,7 @@ pub struct DriverParts<O> {
     /// Called before this node steps down (V8), so that new client requests are held instead of
     /// refused. Must not block.
     pub hold_clients: Box<dyn Fn() + Send>,
+    /// Whether the disk has space for a forwarded command.
     pub has_space_for: SpaceCheck,
 }
 

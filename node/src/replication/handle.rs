@@ -9,8 +9,8 @@ use futures::TryFutureExt as _;
 use standby_core::forward::origin;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_interface::{
-    LevelFuture, MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo,
-    StatusInfo, rate_limited,
+    MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
+    rate_limited,
 };
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
@@ -293,14 +293,6 @@ impl<O: Send + 'static> Replication<O> for NodeReplication<O> {
 
     fn role(&self) -> watch::Receiver<RoleInfo> {
         self.role.clone()
-    }
-
-    fn level(&self) -> u32 {
-        self.shared.level()
-    }
-
-    fn require_level(&self, level: u32) -> LevelFuture<'_> {
-        Box::pin(super::level::require(&self.shared, &self.driver, level))
     }
 
     fn status(&self) -> StatusInfo {

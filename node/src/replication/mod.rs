@@ -9,7 +9,6 @@ mod driver;
 mod feed_shared;
 mod handle;
 mod jobs;
-mod level;
 mod log_thread;
 pub mod memory;
 mod messages;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use anyhow::Context as _;
 use standby_core::replica::{Replica, Start, Timing};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
-use standby_interface::{Interface, LEVEL_5, OutcomeOf, Role, RoleInfo, StateMachine};
+use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{ExaminedLog, Log, LogError, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{StoredView, Volume};
 use tokio::runtime::Handle;
@@ -71,6 +71,7 @@ pub(super) fn start<I: Interface>(
     let (interface, state) = opening.open_state::<I>(options, &flags)?;
     let (mut log, reader, recovered) = open_log(config, &volume, examined)?;
     let reconciled = reconcile(&volume, state.applied(), &mut log, &recovered)?;
+    retry_while_disk_full("storing the format level", || volume.store_level())?;
     let is_intact = reconciled.refusal.is_none();
     let clock = Clock::start();
     let run = uuid::Uuid::new_v4().simple().to_string();
@@ -148,12 +149,8 @@ fn open_volume(config: &Config, interface: &str) -> anyhow::Result<(Volume, Clus
     let cluster_id = ClusterId(cluster_id.unwrap_or_else(|| STANDALONE_CLUSTER.to_owned()));
     volume.bind(&cluster_id).context("--cluster-id")?;
     volume.ensure_view_durable()?;
-    if config.standalone {
-        // The raised level becomes durable with the next view. Until then, only `level` may be used.
-        let is_new = !volume.identity().view_stored && !volume.engine_dir().exists();
-        let default = (is_new && config.interface == InterfaceName::Etcd).then_some(LEVEL_5);
-        volume.raise_level(config.format_level.or(default).unwrap_or(level));
-    }
+    // A higher level becomes durable with the next view. Until then, only `level` may be used.
+    volume.raise_level(config.format_level.unwrap_or(level));
     Ok((volume, cluster_id, level))
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use standby_store::disk::sync_directory;
 use standby_store::engine::{
-    Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Layout, Pair, PairIter, Reclaimed,
+    Batch, Engine, EngineError, EngineSnapshot, FjallEngine, Pair, PairIter, Reclaimed,
 };
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 use standby_store::scrub::Scrubbable;
@@ -103,20 +103,6 @@ impl Checked {
         Ok(())
     }
 
-    /// Runs `rewrite`, and runs it once more if it lacked disk space that the log could release.
-    fn with_log_space(
-        &self,
-        rewrite: impl Fn() -> Result<Reclaimed, EngineError>,
-    ) -> Result<Reclaimed, EngineError> {
-        match rewrite()? {
-            Reclaimed::InsufficientSpace {
-                needed_bytes,
-                free_bytes,
-            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => rewrite(),
-            outcome => Ok(outcome),
-        }
-    }
-
     /// Asks the log to release what it retains for returning nodes, if that would be enough, and
     /// returns whether space was freed. Those nodes then resync from a snapshot, and a running
     /// resync starts over.
@@ -179,10 +165,6 @@ impl Engine for Checked {
         written(self.engine.persist())
     }
 
-    fn is_backlogged(&self) -> bool {
-        self.engine.is_backlogged()
-    }
-
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
         self.engine.durable_position(key)
     }
@@ -236,28 +218,28 @@ impl Engine for Checked {
         self.engine.disk_bytes()
     }
 
-    fn layout(&self) -> Layout {
-        self.engine.layout()
+    fn retained_bytes(&self) -> u64 {
+        self.engine.retained_bytes()
     }
 
     fn free_bytes(&self) -> u64 {
         self.engine.free_bytes()
     }
 
+    /// Tries once more if that lacked disk space that the log could release.
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
-        // Only a start removes the output of a merge that ran out of space.
-        self.with_log_space(|| {
-            let merged = self.policy.check(self.engine.reclaim());
-            merged.inspect_err(|error| _ = restart::request(error))
-        })
-    }
-
-    fn use_segments(&self) -> bool {
-        self.engine.use_segments()
-    }
-
-    fn convert(&self) -> Result<Reclaimed, EngineError> {
-        self.with_log_space(|| self.policy.check(self.engine.convert()))
+        let reclaim = || {
+            let reclaimed = self.policy.check(self.engine.reclaim());
+            // Only a start recovers from a write that ran out of space.
+            reclaimed.inspect_err(|error| _ = restart::request(error))
+        };
+        match reclaim()? {
+            Reclaimed::InsufficientSpace {
+                needed_bytes,
+                free_bytes,
+            } if self.reclaim_log_space(needed_bytes.saturating_sub(free_bytes)) => reclaim(),
+            outcome => Ok(outcome),
+        }
     }
 }
 

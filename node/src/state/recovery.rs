@@ -4,8 +4,6 @@
 use anyhow::Context as _;
 use standby_core::replica::RefusalReason;
 use standby_core::{Epoch, Index, LogOutline, NodeId, Position, View};
-use standby_interface::LEVEL_5;
-use standby_store::engine::FjallEngine;
 use standby_store::log::{LogError, LogWriter, Recovered};
 use standby_store::volume::{Committed, Restore, Volume};
 
@@ -47,9 +45,6 @@ pub fn load_level(volume: &Volume, supported: &Capabilities) -> anyhow::Result<u
             anyhow::bail!("--data-dir holds an unfinished restore; run that restore again")
         }
     };
-    // A salvage may have set the file with the level aside, but only level 5 has segments.
-    let has_segments = FjallEngine::has_segments(&volume.engine_dir());
-    let level = level.max(if has_segments { LEVEL_5 } else { 0 });
     let checked = supported.check_level(level);
     checked.context("the volume was written by a newer version, and is left untouched")?;
     Ok(level)

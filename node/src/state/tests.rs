@@ -4,14 +4,14 @@ use super::*;
 use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
 use standby_etcd::interface::{Etcd, EtcdOptions};
-use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
+use standby_etcd::state::{EtcdState, HOT_KEYS_FROM, engine_options};
 use standby_store::engine::{Batch, Reclaimed};
 use standby_testkit::Tmpfs;
 
 /// Number of epoch-opening entries to apply, so that the state is not empty.
 const ENTRIES: u64 = 40;
 
-/// Options that flush to a file every few entries.
+/// Options for tables, as an earlier version has written them, with a flush every few entries.
 fn small() -> FjallOptions {
     FjallOptions {
         memtable_bytes: 512,
@@ -138,13 +138,13 @@ fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() 
 fn checked_engine_reclaims_space() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let engine = Checked {
-        engine: FjallEngine::open(dir.path(), &small()).expect("open a new engine"),
+        engine: FjallEngine::open(dir.path(), &engine_options()).expect("open a new engine"),
         policy: Arc::default(),
         log_space: Arc::default(),
         quarantine: dir.path().join("quarantine"),
     };
     assert_ne!(engine.free_bytes(), u64::MAX);
-    let key = Bytes::from_static(b"k");
+    let key = Bytes::from(vec![0; 13]);
     let value = Bytes::from(vec![7; 1 << 20]);
     let write = |value| {
         let changes = vec![(key.clone(), value)];
@@ -161,25 +161,24 @@ fn checked_engine_reclaims_space() {
 #[test]
 #[ignore = "mounts a file system, which needs root and Linux"]
 fn log_releases_retained_space_when_the_state_needs_it() {
-    let dir = Tmpfs::mount(300);
-    let options = FjallOptions {
-        memtable_bytes: 1 << 20,
-        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
-    };
-    let opened = FjallEngine::open(&dir.path().join("engine"), &options);
+    let dir = Tmpfs::mount(64);
+    let opened = FjallEngine::open(&dir.path().join("engine"), &engine_options());
     let engine = Checked {
         engine: opened.expect("open a new engine"),
         policy: Arc::default(),
         log_space: Arc::default(),
         quarantine: dir.path().join("quarantine"),
     };
-    for key in 0..64_u8 {
+    for key in 0..12_u8 {
         let value = Bytes::from(vec![key; 1 << 20]);
-        let changes = vec![(Bytes::from(vec![key]), Some(value))];
+        let changes = vec![(Bytes::from(vec![key; 13]), Some(value))];
         engine.write(Batch { changes }).expect("disk I/O");
     }
     let kept = dir.path().join("log");
-    std::fs::write(&kept, vec![1; 140 << 20]).expect("write the stand-in log");
+    let filler_bytes = usize::try_from(engine.free_bytes()).expect("a small disk") - (12 << 20);
+    std::fs::write(&kept, vec![1; filler_bytes]).expect("write the stand-in log");
+    let changes = vec![(Bytes::from(vec![0; 13]), None)];
+    engine.write(Batch { changes }).expect("disk I/O");
     let refused = engine.engine.reclaim().expect("disk I/O");
     assert!(
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
@@ -192,7 +191,7 @@ fn log_releases_retained_space_when_the_state_needs_it() {
         matches!(refused, Reclaimed::InsufficientSpace { .. }),
         "the log holds too little to help"
     );
-    space.hold(140 << 20);
+    space.hold(filler_bytes as u64);
     let log = std::thread::spawn(move || {
         while !space.is_wanted() {
             std::thread::yield_now();

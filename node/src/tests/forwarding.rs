@@ -163,15 +163,18 @@ fn primary_with_a_full_disk_refuses_forwarded_writes() {
 
 #[test]
 fn primary_stores_the_followers_level_before_it_appends_its_command() {
-    let mut cluster = Cluster::of_three(606, 5);
+    let mut cluster = Cluster::new(606, 3, 1..=3);
+    (0..3).for_each(|at| cluster.install(at, crate::replication::Capabilities { level_max: 6 }));
+    cluster.first(0);
+    cluster.pair(0, 1);
     let level = |now: &Cluster, at| now.live(at).map(|live| live.shared.level());
-    let raise = Command::Notification(Notification::RaiseLevel(2));
+    let raise = Command::Notification(Notification::RaiseLevel(6));
     send(&cluster, 2, raise);
-    cluster.until("the level", HEALED_MS, |now| level(now, 2) == Some(2));
-    assert_eq!(level(&cluster, 0), Some(1));
+    cluster.until("the level", HEALED_MS, |now| level(now, 2) == Some(6));
+    assert_eq!(level(&cluster, 0), Some(5));
     forward_on(&mut cluster, &[2], 1);
     await_answers(&mut cluster);
-    assert_eq!((cluster.acknowledged(), level(&cluster, 0)), (1, Some(2)));
+    assert_eq!((cluster.acknowledged(), level(&cluster, 0)), (1, Some(6)));
 }
 
 #[test]

@@ -46,8 +46,6 @@ pub struct Store {
     pub steps_taken: usize,
     /// Remaining steps of cleanup.
     pub cleanups: usize,
-    /// Total number of calls that offered a conversion.
-    pub conversions: usize,
     /// Total number of blocking checkpoints.
     pub checkpoints: usize,
     /// The position of a checkpoint made in the background.
@@ -134,11 +132,6 @@ impl StateMachine for Machine {
         let worked = store.cleanups > 0;
         store.cleanups -= usize::from(worked);
         Ok(worked)
-    }
-
-    fn convert(&mut self, _may_start: bool) -> standby_interface::Conversion {
-        self.store.lock().conversions += 1;
-        standby_interface::Conversion::None
     }
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {

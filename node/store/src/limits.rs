@@ -127,17 +127,15 @@ pub const COLLECT_POLL_MS: u64 = 1_000;
 /// Delay after a failed collection. A write that wakes the background thread ends it early.
 pub const COLLECT_RETRY_MS: u64 = 30_000;
 
-/// A conversion copies this many bytes from one snapshot, which pins new writes in memory.
-pub const CONVERT_ROUND_BYTES: usize = 4 << 20;
-
 /// Size of a conversion's batches.
 pub const CONVERT_BATCH_BYTES: usize = 1 << 20;
 
-/// A conversion is abandoned if this many keys change during one round.
-pub const CONVERT_CHANGES_MAX: usize = 250_000;
+/// The disk space that a conversion expects a pair to take beyond its key and value. It covers a
+/// record's header and its entry in the index.
+pub const CONVERT_PAIR_OVERHEAD_BYTES: u64 = 24;
 
-/// Factor by which the memtable limit grows while a rotation is postponed.
-pub const ENGINE_MERGE_MEMTABLE_FACTOR: u64 = 4;
+/// The free space that a conversion needs beyond its pairs, for the new store's journal and flushes.
+pub const CONVERT_RESERVE_BYTES: u64 = 4 * ENGINE_FLUSH_FREE_BYTES;
 
 /// Number of sealed, unflushed memtables at which fjall stalls writes.
 pub const ENGINE_SEALED_MAX: usize = 4;
@@ -151,61 +149,22 @@ pub const ENGINE_WRITEBACK_BYTES: u64 = 1 << 20;
 /// A merge or a collection syncs its output after this many bytes.
 pub const ENGINE_MERGE_SYNC_BYTES: usize = 2 << 20;
 
-/// After deleting a file, a full merge or a collection pauses for this multiple of the time that it took.
+/// After deleting a file, a collection pauses for this multiple of the time that it took.
 pub const ENGINE_DELETE_PAUSE_FACTOR: u32 = 3;
 
 /// Upper bound of the pause after deleting a file.
 pub const ENGINE_DELETE_PAUSE_MAX_MS: u64 = 100;
 
-/// Runs in level 0 at which the engine asks its user to postpone deletions.
-pub const ENGINE_BACKLOG_RUNS: usize = 16;
-
 /// Runs in level 0 at which fjall halts writes.
 pub const ENGINE_HALT_RUNS: usize = 30;
 
-/// Runs in level 0 at which a writer merges the hot keyspace itself. fjall stalls writes from 20.
-pub const ENGINE_HOT_RUNS_MAX: usize = 16;
-
-/// An image flushes the memtables only if that leaves this much disk space free. It also works
-/// without a flush, so it takes no risk on a disk that is filling up.
-pub const ENGINE_IMAGE_FREE_BYTES: u64 = SEGMENT_BYTES;
-
-/// The free disk space that a flush needs beyond its own output. Full merges, checkpoints and
-/// collections leave it free.
+/// The free disk space that a flush needs beyond its own output. Checkpoints and collections
+/// leave it free.
 pub const ENGINE_FLUSH_FREE_BYTES: u64 = 8 << 20;
-
-/// A full merge leaves the disk's size divided by this free, which matches the node's own reserve.
-pub const ENGINE_MERGE_RESERVE_DIVISOR: u64 = 8;
-
-/// Extra space that a full merge leaves free, so that it causes no write to be rejected.
-pub const ENGINE_MERGE_RESERVE_MARGIN_BYTES: u64 = SEGMENT_BYTES / 2;
-
-/// Upper bound of the space that a full merge leaves free.
-pub const ENGINE_MERGE_RESERVE_MAX_BYTES: u64 = 4 * SEGMENT_BYTES;
 
 /// When free space drops below this during a resync, the old state is discarded before the new one
 /// is complete.
-pub const ENGINE_RESYNC_RESERVE_BYTES: u64 = ENGINE_MERGE_RESERVE_MAX_BYTES;
-
-/// Maximum number of polls for an image's data to be flushed. After that the image keeps its
-/// snapshot, which pins new writes in memory.
-pub const ENGINE_IMAGE_FLUSH_POLLS_MAX: u32 = 1_000;
-
-/// Maximum number of polls for another image's flush before a new image is taken. Applying is
-/// blocked meanwhile.
-pub const ENGINE_OTHER_IMAGE_POLLS_MAX: u32 = 100;
-
-/// Pairs read per snapshot when estimating the live size. An open snapshot pins all new writes in
-/// memory, and the estimate need not be consistent.
-pub const ENGINE_SIZE_SCAN_PAIRS: usize = 10_000;
-
-/// Poll interval while waiting for the engine's workers. Long enough for them to pick up work
-/// queued by a flush, and for all but the longest reads to finish.
-pub const ENGINE_IDLE_POLL_MS: u64 = 100;
-
-/// Maximum number of polls for the engine's workers to go idle. After that the merge runs
-/// concurrently with them.
-pub const ENGINE_IDLE_POLLS_MAX: u32 = 600;
+pub const ENGINE_RESYNC_RESERVE_BYTES: u64 = 4 * SEGMENT_BYTES;
 
 /// Size of one read of a scrub. It may delay a write to the same file.
 pub const SCRUB_READ_BYTES: usize = 128 * 1024;

@@ -31,21 +31,7 @@ pub struct Archiver {
 }
 
 impl LoopbackCluster {
-    /// Raises the format level to 2, as the operator does when a node asks for it.
-    pub async fn raise_level(&mut self) -> anyhow::Result<()> {
-        self.level = self.level.max(2);
-        self.push(&[]).await
-    }
-
-    /// Raises the format level to the one that has segments. Only node `at`, if any, may start its
-    /// conversion.
-    pub async fn allow_conversion(&mut self, at: Option<usize>) -> anyhow::Result<()> {
-        self.level = crate::LEVEL_SEGMENTS;
-        self.may_convert = at;
-        self.push(&[]).await
-    }
-
-    /// Raises the format level and opens the feed ports, as the operator does for backups.
+    /// Opens the feed ports, as the operator does for backups.
     pub async fn enable_backups(&mut self) -> anyhow::Result<()> {
         for at in 0..self.nodes.len() {
             self.feeds.entry(at).or_default().sites = vec![v1::FeedSite {
@@ -53,7 +39,7 @@ impl LoopbackCluster {
                 may_take_over: false,
             }];
         }
-        self.raise_level().await
+        self.push(&[]).await
     }
 
     /// Starts an archiver with `flags`, which name the store. Its sources are all nodes, in order.

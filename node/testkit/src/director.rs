@@ -198,7 +198,6 @@ impl Director {
             view: Some((&self.view).into()),
             await_nodes: pending.iter().map(|member| (&member.id).into()).collect(),
             peers: peers.collect(),
-            level: crate::LEVEL_SEGMENTS,
             ..v1::PushView::default()
         }
     }

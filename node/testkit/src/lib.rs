@@ -69,12 +69,7 @@ pub struct ClusterSpec<'a> {
     pub client_tls: &'a [&'static str],
     /// A restored data directory, which is moved to become the first node's volume.
     pub restored: Option<&'a Path>,
-    /// Whether a new etcd cluster stays at format level 1, like one that version 0.2.0 created.
-    pub has_tables: bool,
 }
-
-/// The format level at which etcd's records are stored in segments.
-const LEVEL_SEGMENTS: u32 = 5;
 
 /// A set of nodes on loopback, and their recorded view.
 pub struct LoopbackCluster {
@@ -94,10 +89,6 @@ pub struct LoopbackCluster {
     proxies: BTreeMap<usize, String>,
     /// The feed's configuration, for each node that has one.
     feeds: BTreeMap<usize, v1::FeedConfig>,
-    /// The format level to push; 0 leaves it unchanged.
-    level: u32,
-    /// The node that may convert its state to segments.
-    may_convert: Option<usize>,
     scrub: Option<v1::ScrubConfig>,
     followers_replace_relays: bool,
 }
@@ -138,11 +129,6 @@ impl LoopbackCluster {
         spec: ClusterSpec<'_>,
     ) -> anyhow::Result<Self> {
         let mut cluster = Self::launch_all(binary, cluster_id, spec, false).await?;
-        let is_new = spec.interface == Interface::Etcd && spec.restored.is_none();
-        if is_new && !spec.has_tables && cluster.fresh_report(0).await?.level_max >= LEVEL_SEGMENTS
-        {
-            cluster.level = LEVEL_SEGMENTS;
-        }
         cluster.begin().await?;
         Ok(cluster)
     }
@@ -195,8 +181,6 @@ impl LoopbackCluster {
             advertised_urls: BTreeMap::new(),
             proxies: BTreeMap::new(),
             feeds: BTreeMap::new(),
-            level: 0,
-            may_convert: None,
             scrub: None,
             followers_replace_relays: false,
         })
@@ -559,8 +543,7 @@ impl LoopbackCluster {
             previous_primary_stopped: stopped,
             client_url: peers.first().map_or_default(|peer| peer.client_url.clone()),
             peers,
-            level: self.level,
-            may_convert: false,
+            level: 0,
             hosts_without_relay: Vec::new(),
             relays_with_fallback: Vec::new(),
             followers_replace_relays: self.followers_replace_relays,
@@ -570,7 +553,6 @@ impl LoopbackCluster {
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };
             let mut push = push.clone();
-            push.may_convert = self.may_convert == Some(at);
             push.feed = self.feeds.get(&at).cloned();
             push.view.take_if(|_| self.nodes[at].is_never_promoted());
             if let Some(proxy) = self.proxies.get(&at) {

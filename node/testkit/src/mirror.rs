@@ -76,16 +76,6 @@ impl LoopbackCluster {
         mirror.restart().await?;
         Ok(mirror)
     }
-
-    /// Waits until the primary asks for a higher format level, and grants it as the operator does.
-    pub async fn grant_level(&mut self) -> anyhow::Result<()> {
-        let primary = self.primary().await?;
-        let asked = self.wait(primary, "a request for a level", |report| {
-            report.wants_level > 0
-        });
-        self.level = asked.await?.wants_level;
-        self.push(&[]).await
-    }
 }
 
 impl Mirror {

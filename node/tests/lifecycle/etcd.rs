@@ -17,7 +17,7 @@ use crate::rewind::{Address, DISPLAY};
 
 /// Every write changes this key, which guards it against being applied twice.
 const GUARD: &str = "guard";
-/// The padding of the guard's value, which makes tables large enough to get hint files.
+/// The padding of the guard's value, which makes segments large enough to get summaries.
 const PADDING_BYTES: usize = 4_000;
 
 #[derive(Clone, Debug, Default)]

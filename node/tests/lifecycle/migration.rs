@@ -30,8 +30,7 @@ pub async fn start_source(dir: &Path, volume: &Path) -> Result<LoopbackCluster> 
         flags: &[SMALL_SEGMENTS],
         ..ClusterSpec::default()
     };
-    let mut source = LoopbackCluster::start_with(&binary(), spec).await?;
-    source.raise_level().await?;
+    let source = LoopbackCluster::start_with(&binary(), spec).await?;
     let restore =
         "restore --follow --revisions=keep --cluster-id=loopback --name=node-0 --data-dir";
     run(node(dir)

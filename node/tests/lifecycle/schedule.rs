@@ -1,7 +1,6 @@
 //! Draws a seed's steps, heals its faults, and requires every operation to work again.
 //!
-//! Most etcd seeds begin with tables, and their nodes convert to segments during the steps. Some begin
-//! by following another cluster. A dry run, an aborted cutover and a finished one then overlap the
+//! Some etcd seeds begin by following another cluster. A dry run, an aborted cutover and a finished one then overlap the
 //! steps, and the mirror is killed during them. Half of etcd's exports are an `import` from the
 //! primary's URL.
 //!
@@ -19,7 +18,6 @@ use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_control::v1::{ArchiveReport, BaseBackup};
 use standby_core::CLOCK_EVERY_MS;
 use standby_node::replication::unix_ms;
-use standby_testkit::Interface;
 
 use crate::compare::Output;
 use crate::database::{Database, Source};
@@ -165,11 +163,7 @@ impl<D: Database> World<D> {
         self.tasks
             .spawn_local(async move { shared.write(own).await });
         let mut postponed = Vec::new();
-        for (at, step) in draw_steps(seed).into_iter().enumerate() {
-            if D::INTERFACE == Interface::Etcd && at >= self.shared.setup.converts_from {
-                let node = at % self.shared.setup.nodes;
-                self.cluster.allow_conversion(Some(node)).await?;
-            }
+        for step in draw_steps(seed) {
             pause(rng.random_range(0..400)).await;
             self.observe().await?;
             // With a generator of its own, a step's timing does not change the later steps.

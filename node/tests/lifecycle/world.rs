@@ -43,8 +43,6 @@ pub struct Setup {
     is_restored: bool,
     /// Whether a restored etcd cluster follows another etcd at first.
     follows: bool,
-    /// The step from which etcd nodes convert their tables to segments.
-    pub converts_from: usize,
 }
 
 impl Setup {
@@ -57,7 +55,6 @@ impl Setup {
             steps_clocks: rng.random(),
             is_restored: rng.random_bool(0.7),
             follows: rng.random_bool(0.6),
-            converts_from: rng.random_range(0..40_usize).saturating_sub(15),
         }
     }
 }
@@ -105,7 +102,6 @@ pub async fn restore_empty_volume(interface: Interface) -> Result<TempDir> {
         interface.flag(),
         "--name=node-0",
         "--revisions=keep",
-        "--format-level=2",
         "--data-dir=data",
     ];
     run(node(dir.path()).args(flags).args(url)).await?;
@@ -158,7 +154,6 @@ impl<D: Database> World<D> {
                 D::SCHEDULE_FLAG,
             ],
             restored: setup.is_restored.then_some(&volume),
-            has_tables: setup.converts_from > 0,
             ..ClusterSpec::default()
         };
         let cluster = LoopbackCluster::start_with(&wrapper, spec).await?;

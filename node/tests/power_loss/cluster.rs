@@ -1,6 +1,7 @@
 //! Two nodes on disks that can lose power, and their writers. Between cuts, one node serves alone.
 
 use std::cell::Cell;
+use std::ops::Bound::Unbounded;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -11,7 +12,8 @@ use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use standby_store::engine::FjallEngine;
+use standby_etcd::state::HOT_KEYS_FROM;
+use standby_store::engine::{Batch, Engine as _, FjallEngine, FjallOptions};
 use standby_testkit::{ClusterSpec, Interface, LoopbackCluster, NodeProcess, Polling};
 use tokio::time::{sleep, timeout};
 
@@ -161,14 +163,20 @@ impl Cluster {
         })
     }
 
-    pub fn has_segments(&self, at: usize) -> bool {
-        FjallEngine::has_segments(&self.nodes.node(at).data_dir().join("engine"))
-    }
-
-    /// Converts an etcd cluster's tables to segments, which is the layout of a new cluster.
-    pub async fn convert(&mut self) -> Result<()> {
-        self.nodes.allow_conversion(Some(self.primary)).await?;
-        until("the conversion", async || self.has_segments(self.primary)).await
+    /// Durably moves the records of a stopped etcd node into tables, as versions up to 0.9.0 had them.
+    pub fn rewrite_in_tables(&self, at: usize) -> Result<()> {
+        let engine = FjallEngine::open(
+            &self.nodes.node(at).data_dir().join("engine"),
+            &FjallOptions::with_hot_keys_from(HOT_KEYS_FROM),
+        )?;
+        // Without the option for segments, a resync writes tables.
+        engine.begin_resync()?;
+        for pair in engine.range(Unbounded, Unbounded) {
+            let (key, value) = pair?;
+            let changes = vec![(key, Some(value))];
+            engine.write_resync(Batch { changes })?;
+        }
+        Ok(engine.finish_resync()?)
     }
 
     /// Stops a node, and drops some of what it has not synced.

@@ -32,8 +32,7 @@ fn first_seed() -> u64 {
         .map_or(0, |text| text.parse().expect("POWER_LOSS_SEED is a number"))
 }
 
-/// Lands one cut in each of `phases`, on a new cluster. An etcd cluster has tables up to the first
-/// [`Conversion`], if there is one.
+/// Lands one cut in each of `phases`, on a new cluster.
 async fn run(
     interface: Interface,
     seed: u64,
@@ -41,9 +40,6 @@ async fn run(
     ignored_syncs: Option<Filter>,
 ) -> Result<()> {
     let mut cluster = Cluster::start(interface, seed, ignored_syncs).await?;
-    if interface == Etcd && !phases.contains(&Conversion) {
-        cluster.convert().await?;
-    }
     for &phase in phases {
         eprintln!("{interface:?}, seed {seed}: {phase:?}");
         land_cut(&mut cluster, phase).await.with_context(|| {
@@ -124,18 +120,9 @@ async fn zeo_survives_200_cuts() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "takes minutes"]
-async fn etcd_survives_cuts_in_tables_and_in_their_conversion() -> Result<()> {
-    let before = [
-        Writes, Checkpoint, Rollover, Pack, Recovery, Resync, Standby,
-    ];
-    let phases = [
-        &before[..],
-        &[Conversion; 4],
-        &[Resync, Standby, Conversion],
-    ]
-    .concat();
+async fn etcd_survives_40_cuts_in_conversions() -> Result<()> {
     for seed in (first_seed()..).take(4) {
-        run(Etcd, seed, &phases, None).await?;
+        run(Etcd, seed, &[Writes, Conversion].repeat(10), None).await?;
     }
     Ok(())
 }

@@ -38,7 +38,6 @@ const SMALL: Load = Load {
 const ANY: Filter = |_, _| true;
 const NONE: Filter = |_, _| false;
 const CREATE_RECORDS: Filter = |operation, path| operation == Create && path.contains(".records");
-const CREATE_TABLE: Filter = |operation, path| operation == Create && path.contains("/tables/");
 const START_CONVERSION: Filter = |operation, path| operation == Create && path.contains(".filling");
 const REMOVE_BLOB: Filter = |operation, path| operation == Remove && path.contains("/blobs/");
 const JOURNAL_SYNC: Filter = |operation, path| operation == Sync && path.contains(".jnl");
@@ -53,7 +52,7 @@ pub enum Phase {
     Rollover,
     /// etcd only: sealing a segment, and the checkpoint that follows.
     Seal,
-    /// etcd only: converting tables to segments, or serving afterwards.
+    /// etcd only: copying tables into segments at a start.
     Conversion,
     /// ZEO only: a checkpoint with `syncfs`.
     ManyBlobs,
@@ -84,7 +83,13 @@ impl Cluster {
             Phase::Seal => {
                 self.write_until_failure(&BULK, CREATE_RECORDS, 40).await?;
             }
-            Phase::Conversion => self.fail_in_conversion().await?,
+            Phase::Conversion => {
+                self.nodes.kill(at)?;
+                self.rewrite_in_tables(at)?;
+                self.arm(at, START_CONVERSION, 300, NONE);
+                self.launch(at).await?;
+                landed = self.mounts[at].has_failed();
+            }
             Phase::ManyBlobs => {
                 self.write_until_failure(&SMALL, |operation, _| operation == SyncFileSystem, 40)
                     .await?;
@@ -132,22 +137,6 @@ impl Cluster {
         load.run(&mut self.writers, node, mount, failed).await
     }
 
-    async fn fail_in_conversion(&mut self) -> Result<()> {
-        let at = self.primary;
-        if self.has_segments(at) {
-            return self.write_until_failure(&MIXED, ANY, 150).await;
-        }
-        self.arm(at, START_CONVERSION, 400, NONE);
-        self.nodes.allow_conversion(Some(at)).await?;
-        let load = Load {
-            checkpoints: 0.0,
-            ..MIXED
-        };
-        self.write_while_powered(&load, at).await?;
-        // The next start must not convert again, so that the check sees what the cut has left.
-        self.nodes.allow_conversion(None).await
-    }
-
     /// Returns whether the pack had begun to reclaim space and had not finished.
     async fn fail_in_pack(&mut self) -> Result<bool> {
         let at = self.primary;
@@ -162,8 +151,7 @@ impl Cluster {
             .min()
             .unwrap_or(0);
         let (from, within) = match self.nodes.node(at).interface() {
-            Interface::Etcd if self.has_segments(at) => (CREATE_RECORDS, 12),
-            Interface::Etcd => (CREATE_TABLE, 90),
+            Interface::Etcd => (CREATE_RECORDS, 12),
             Interface::Zeo if self.random.random() => (CREATE_RECORDS, 25),
             Interface::Zeo => (REMOVE_BLOB, 60),
         };

@@ -1,6 +1,7 @@
 //! Authentication on the peer and control ports. Pod IPs are reused, so only the names in
 //! certificates identify a peer.
 
+mod chains;
 mod client_ports;
 mod tls_mismatch;
 
@@ -11,6 +12,7 @@ use standby_core::log_index::LogOutline;
 use standby_core::message::{Hello, Message};
 use standby_core::{Index, NodeId};
 use standby_node::peers::wire;
+use standby_node::replication::Capabilities;
 use standby_node::tls::{Tls, TlsError};
 use standby_testkit::{Certificates, ClusterSpec, LoopbackCluster};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -26,8 +28,6 @@ async fn pair() -> LoopbackCluster {
     let spec = ClusterSpec {
         nodes: 2,
         client_tls: &["mutual"; 2],
-        // A higher format level would refuse any `Hello` that names no features.
-        has_tables: true,
         ..ClusterSpec::default()
     };
     let started = LoopbackCluster::start_with(binary, spec).await;
@@ -72,7 +72,7 @@ async fn is_followed(
     name: &str,
 ) -> bool {
     let view = cluster.view().expect("a view is recorded").clone();
-    let hello = wire::encode(&Message::Hello(Hello {
+    let hello = Message::Hello(Hello {
         cluster_id: view.cluster_id.clone(),
         node: NodeId::new(name, "1"),
         view: Some(view),
@@ -80,7 +80,8 @@ async fn is_followed(
         commit: Index(0),
         damaged: false,
         attempt: 1,
-    }));
+    });
+    let hello = wire::encode_extended(&hello, wire::Extension::Supports(Capabilities::own()));
     let length = u32::try_from(hello.len()).expect("fits a u32");
     let frame = [&length.to_be_bytes()[..], &hello].concat();
     stream.write_all(&frame).await.is_ok() && is_answered(stream).await

@@ -58,15 +58,7 @@ async fn a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over<W: Workloa
     assert_holds::<W>(&bucket.restore::<W>(&[], 1).await, 0, 40).await;
 
     let mut restored = bucket.restore::<W>(&["--time", &time], 3).await;
-    let level = if W::INTERFACE == standby_testkit::Interface::Etcd {
-        5
-    } else {
-        2
-    };
-    assert_eq!(
-        restored.fresh_report(1).await.expect("a report").level,
-        level
-    );
+    assert_eq!(restored.fresh_report(1).await.expect("a report").level, 5);
     catch_up(&restored, 2).await;
     restored.kill(0).expect("the node is running");
     take_over(&mut restored, 1, 2).await;
@@ -147,31 +139,19 @@ async fn zeo_is_restored_to_a_transaction_and_old_clients_drop_their_caches() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_archiver_waits_for_the_level_and_its_certificate_opens_no_port_of_a_node() {
+async fn the_archivers_certificate_opens_no_port_of_a_node() {
     let spec = ClusterSpec {
         nodes: 1,
         flags: &[SMALL_SEGMENTS],
         client_tls: &["mutual"],
-        has_tables: true,
         ..ClusterSpec::default()
     };
     let mut cluster = LoopbackCluster::start_with(binary(), spec)
         .await
         .expect("start");
-    let mut feed = standby_control::v1::FeedConfig::default();
-    let name = standby_control::archive::SITE.to_owned();
-    feed.sites.push(standby_control::v1::FeedSite {
-        name,
-        may_take_over: false,
-    });
-    cluster.set_feed(0, Some(feed)).await.expect("push");
+    cluster.enable_backups().await.expect("push");
     let bucket = Bucket::new();
     let archiver = bucket.archiver(&cluster, &[]).await;
-    let waits = archiver.wait("the level", |report| {
-        report.failure_message.contains("format level 2")
-    });
-    waits.await.expect("reported");
-    cluster.enable_backups().await.expect("push");
     archiver
         .catch_up(&cluster)
         .await

@@ -140,7 +140,7 @@ async fn etcd_clients_can_detect_data_loss_after_a_forced_promotion() {
         .expect("the request succeeds")
         .expect("open");
     assert_eq!(event.events().len(), 1);
-    // The standby reports the same cluster ID. Its empty state converts before it applies anything.
+    // The standby reports the same cluster ID.
     catch_up(&cluster, 1).await;
     let mut standby = cluster.client(1).await;
     let options = GetOptions::new().with_prefix().with_serializable();

@@ -77,7 +77,6 @@ async fn send_odd_transactions(client: &mut Client) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_applies_or_refuses_extreme_requests_also_after_a_restart() {
     let mut cluster = start::<Client>(2).await;
-    cluster.raise_level().await.expect("push");
     let mut client = cluster.client(0).await;
     let previous = Some(WatchOptions::new().with_prev_key());
     let _watch = client.watch("z", previous).await.expect("watched");

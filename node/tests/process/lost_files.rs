@@ -401,6 +401,5 @@ macro_rules! matrix {
 
 matrix! {
     etcd_segments: etcd_client::Client, &[SHORT_LOG];
-    etcd_tables: etcd_client::Client, &[SHORT_LOG, "--format-level=1"];
     zeo: Zeo, &[SHORT_LOG];
 }

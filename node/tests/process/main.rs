@@ -20,7 +20,6 @@ macro_rules! for_each_interface {
 
 mod authentication;
 mod backup;
-mod conversion;
 mod damage;
 mod data_loss;
 mod diagnosis;

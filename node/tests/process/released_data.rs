@@ -12,9 +12,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use etcd_client::{Client, ConnectOptions};
+use standby_core::texts::CANNOT_CONVERT;
+use standby_store::disk::disk_space;
 use standby_store::engine::FjallEngine;
 use standby_store::log::{Log, LogOptions};
-use standby_testkit::{Interface, Polling};
+use standby_testkit::{Interface, Polling, Tmpfs};
 use support::{Build, FOLLOWER, Node, PASSWORD, STANDALONE, output};
 use tempfile::TempDir;
 
@@ -71,7 +73,6 @@ impl Fixture {
     /// Opens the volume, writes to it, and restarts.
     async fn check_volume(&self) -> Result<(TempDir, Node)> {
         let volume = self.unpack("data.tar.gz")?;
-        let had_segments = FjallEngine::has_segments(&volume.path().join("engine"));
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, self.contents()?);
         // Rebuilding the state from the log would give the same contents and hide an unreadable engine.
@@ -91,29 +92,13 @@ impl Fixture {
         drop(node.process);
         let node = Node::start(self.build(), volume.path())?;
         assert_eq!(node.contents().await?, after_write);
-        // An upgrade alone must not rule out a rollback.
         assert_eq!(
             FjallEngine::has_segments(&volume.path().join("engine")),
-            had_segments
+            self.interface == Interface::Etcd
         );
-        if self.interface == Interface::Etcd && !had_segments {
-            self.check_conversion().await?;
-        }
+        let state = std::fs::read_to_string(volume.path().join("state"))?;
+        assert!(state.contains("\"level\":5"), "{state}");
         Ok((volume, node))
-    }
-
-    async fn check_conversion(&self) -> Result<()> {
-        let volume = self.unpack("data.tar.gz")?;
-        let node = Node::start_with(self.build(), volume.path(), &["--format-level=5"])?;
-        let is_converted = async || FjallEngine::has_segments(&volume.path().join("engine"));
-        Polling::new(Duration::from_mins(1), 20)
-            .until("the conversion", is_converted)
-            .await?;
-        drop(node.process);
-        let node = Node::start(self.build(), volume.path())?;
-        assert_eq!(node.contents().await?, self.contents()?);
-        assert!(!volume.path().join("engine.damaged").exists());
-        Ok(())
     }
 
     /// Restores the archive, continues it from `node`, and verifies it.
@@ -190,6 +175,61 @@ async fn check(commit: &str, kind: &str) -> Result<()> {
 #[tokio::test]
 async fn the_data_directory_of_14e06c0_opens_whole_and_accepts_writes() -> Result<()> {
     Fixture::new("14e06c0").check_volume().await.map(drop)
+}
+
+#[tokio::test]
+async fn tables_on_a_nearly_full_disk_stay_until_it_has_the_missing_bytes() -> Result<()> {
+    const FREE_BYTES: u64 = 16 << 20;
+    let fixture = Fixture::new("322b914f/tables");
+    let disk = Tmpfs::mount(448);
+    let volume = disk.path().join("volume");
+    let unpacked = fixture.unpack("data.tar.gz")?;
+    output(
+        Command::new("cp")
+            .arg("-a")
+            .arg(unpacked.path())
+            .arg(&volume),
+    )?;
+    let filler = std::fs::File::create(disk.path().join("filler"))?;
+    let filler_bytes = disk_space(disk.path())?.free_bytes - FREE_BYTES;
+    rustix::fs::fallocate(
+        &filler,
+        rustix::fs::FallocateFlags::empty(),
+        0,
+        filler_bytes,
+    )?;
+
+    let refused = Command::new(fixture.build().binary)
+        .args(["--standalone", "--client-listen=127.0.0.1:0", "--data-dir"])
+        .arg(&volume)
+        .output()?;
+    let log = String::from_utf8(refused.stderr)?;
+    assert!(!refused.status.success(), "{log}");
+    let lacks = format!("{CANNOT_CONVERT}: the disk lacks ");
+    let (_, rest) = log.split_once(&lacks).context(log.clone())?;
+    let missing_bytes: u64 = rest.split(' ').next().context("a number")?.parse()?;
+    // fjall rewrites its own files whenever it opens them.
+    let mut compare = Command::new("diff");
+    output(
+        compare
+            .args(["-rq", "-x", "1", "-x", "lock"])
+            .arg(unpacked.path())
+            .arg(&volume),
+    )?;
+    assert!(!FjallEngine::has_segments(&volume.join("engine")));
+
+    // The files that fjall rewrites differ by a few pages from one start to the next.
+    filler.set_len(filler_bytes - missing_bytes - (1 << 20))?;
+    let node = Node::start_with(fixture.build(), &volume, &["--format-level=1"])?;
+    Polling::new(Duration::from_mins(1), 20)
+        .until("the copy", async || {
+            FjallEngine::has_segments(&volume.join("engine"))
+        })
+        .await?;
+    filler.set_len(0)?;
+    assert_eq!(node.contents().await?, fixture.contents()?);
+    assert!(!volume.join("engine.damaged").exists());
+    Ok(())
 }
 
 #[test]

@@ -16,8 +16,8 @@ use standby_testkit::{Interface, LoopbackCluster, Polling};
 
 use crate::damage::{damage_log, serve_alone};
 use crate::support::{
-    SMALL_SEGMENTS, assert_holds, binary, catch_up, client, create_all, database, flip_bits,
-    shut_down, start, start_in_layout, value,
+    assert_holds, binary, catch_up, client, create_all, database, flip_bits, shut_down, start,
+    value,
 };
 use crate::workload::Workload;
 
@@ -91,11 +91,7 @@ fn replaceable(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// A stopped node with [`KEYS`] keys, all of them in its state.
 async fn only_copy<W: Workload>() -> (LoopbackCluster, PathBuf, NodeId) {
-    only_copy_in::<W>(false).await
-}
-
-async fn only_copy_in<W: Workload>(has_tables: bool) -> (LoopbackCluster, PathBuf, NodeId) {
-    let mut cluster = start_in_layout::<W>(2, &[SMALL_SEGMENTS], has_tables).await;
+    let mut cluster = start::<W>(2).await;
     create_all(&mut client::<W>(&cluster, 0).await, 0..KEYS).await;
     catch_up(&cluster, 1).await;
     let id = cluster.id(1).await.expect("the node reports its ID");

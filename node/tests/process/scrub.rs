@@ -8,8 +8,7 @@ use crate::damage::{commit_blobs, damage_log, find_file};
 use crate::metrics::http_get;
 use crate::snapshot::large_value;
 use crate::support::{
-    SMALL_SEGMENTS, catch_up, client, create_all, flip_bits, shut_down, start, start_in_layout,
-    start_with, value,
+    SMALL_SEGMENTS, catch_up, client, create_all, flip_bits, shut_down, start, start_with, value,
 };
 use crate::workload::{Workload, Zeo};
 
@@ -83,45 +82,8 @@ async fn damaged_blobs_and_old_revisions_stay_reported_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cold_table_is_reported_by_a_pass_or_a_hash_and_cleared_by_a_rebuild() {
-    const TABLE: &str = "engine/1/keyspaces/1/tables/0";
-    // The limit makes memtables small.
-    let flags = [SMALL_SEGMENTS, "--memory-limit=134217728"];
-    let mut cluster = start_in_layout::<Client>(2, &flags, true).await;
-    let mut writer = client::<Client>(&cluster, 0).await;
-    for n in 0..8 {
-        writer.create(n, large_value(n)).await.expect("create");
-    }
-    let tables = [0, 1].map(|at| cluster.node(at).data_dir().join(TABLE));
-    // The first flush is complete once the second has begun.
-    let flushed = |_: &v1::Report| {
-        tables
-            .iter()
-            .all(|table| table.with_file_name("1").exists())
-    };
-    cluster.wait(0, "tables", flushed).await.expect("flush");
-    flip_bits(&tables[1], 100_000, 1);
-    assert_eq!(damaged_files(&mut cluster, "a").await, ["", TABLE]);
-
-    shut_down(&mut cluster, 1);
-    cluster.start_node(1).await.expect("restart");
-    let clean = cluster.wait_scrub(1, |scrub| {
-        scrub.findings.is_empty() && scrub.last_clean_unix > 0
-    });
-    clean.await.expect("the start rebuilds the state");
-
-    flip_bits(&tables[0], 100_000, 1);
-    request_hash(&mut cluster, 5).await;
-    let found = cluster
-        .wait_scrub(0, |scrub| !scrub.findings.is_empty())
-        .await;
-    assert_eq!(found.expect("a finding").findings[0].file, TABLE);
-    create_all(&mut writer, 8..9).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_damaged_segment_is_reported_and_rebuilt_once_it_is_read() {
-    const SEGMENT: &str = "engine/2/segments/0000000000.records";
+async fn a_damaged_segment_is_reported_by_a_pass_or_a_hash_and_rebuilt_once_it_is_read() {
+    const SEGMENT: &str = "engine/1/segments/0000000000.records";
     // The limit makes segments small.
     let flags = [SMALL_SEGMENTS, "--memory-limit=134217728"];
     let mut cluster = start_with::<Client>(2, &flags).await;
@@ -148,6 +110,12 @@ async fn a_damaged_segment_is_reported_and_rebuilt_once_it_is_read() {
         8
     );
     assert_eq!(damaged_files(&mut cluster, "c").await, ["", ""]);
+
+    flip_bits(&cluster.node(0).data_dir().join(SEGMENT), 100, 1);
+    request_hash(&mut cluster, 5).await;
+    let found = cluster.wait_scrub(0, |scrub| !scrub.findings.is_empty());
+    assert_eq!(found.await.expect("a finding").findings[0].file, SEGMENT);
+    create_all(&mut writer, 8..9).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

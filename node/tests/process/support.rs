@@ -21,10 +21,6 @@ pub async fn start<W: Workload>(nodes: usize) -> LoopbackCluster {
     start_with::<W>(nodes, &[SMALL_SEGMENTS]).await
 }
 
-pub async fn start_with<W: Workload>(nodes: usize, flags: &[&str]) -> LoopbackCluster {
-    start_in_layout::<W>(nodes, flags, false).await
-}
-
 /// The current database of an engine that is not being replaced.
 pub fn database(engine: &Path) -> PathBuf {
     let entries = std::fs::read_dir(engine)
@@ -34,17 +30,11 @@ pub fn database(engine: &Path) -> PathBuf {
     engine.join(numbers.max().expect("a database").to_string())
 }
 
-/// With `has_tables`, an etcd cluster has format level 1.
-pub async fn start_in_layout<W: Workload>(
-    nodes: usize,
-    flags: &[&str],
-    has_tables: bool,
-) -> LoopbackCluster {
+pub async fn start_with<W: Workload>(nodes: usize, flags: &[&str]) -> LoopbackCluster {
     let spec = ClusterSpec {
         interface: W::INTERFACE,
         nodes,
         flags,
-        has_tables,
         ..ClusterSpec::default()
     };
     let started = LoopbackCluster::start_with(binary(), spec).await;

@@ -71,14 +71,10 @@ async fn start() -> (LoopbackCluster, NamedTempFile) {
         nodes: 3,
         flags: &[SMALL_SEGMENTS, "--bcrypt-cost=4", &flag],
         client_tls: &["mutual"; 3],
-        has_tables: true,
         ..ClusterSpec::default()
     };
     let started = LoopbackCluster::start_with(binary(), spec).await;
-    let mut cluster = started.expect("start the cluster");
-    let asked = cluster.wait(0, "a request for level 2", |report| report.wants_level == 2);
-    asked.await.expect("the primary needs the level for auth");
-    cluster.raise_level().await.expect("raise the level");
+    let cluster = started.expect("start the cluster");
     // Each attempt waits for auth to be enabled.
     let options = ConnectOptions::new().with_user("root", "secret");
     let log_in = async {

@@ -101,7 +101,7 @@ pub const ANNOTATION_PAUSED: &str = "standby.dev/paused";
 /// recovery, in the JSON form of `status.dataLoss`.
 pub const ANNOTATION_LOSSES: &str = "standby.dev/data-loss";
 /// `StandbyView` annotation, written atomically with the view: the format level that nodes may use
-/// in their logs and snapshots. Absent at level 1.
+/// in their logs and snapshots. If it is absent or below 5, the level is 5.
 pub const ANNOTATION_LEVEL: &str = "standby.dev/level";
 
 /// Finalizer that protects the `StandbyView` while its cluster exists, and the `StandbyCluster`

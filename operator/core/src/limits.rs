@@ -42,14 +42,8 @@ pub const RESYNC_REPORTED_AFTER_MS: u64 = 1_000;
 /// How long the API server must refuse an object before the cluster is stalled. In a new namespace,
 /// quotas and pods are refused for a moment.
 pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
-/// The format level that every build supports.
-pub const LEVEL_FIRST: u32 = 1;
-/// The format level that backups and restores need.
-pub const LEVEL_BACKUPS: u32 = 2;
-/// The format level of a cluster that follows, or has followed, another etcd.
-pub const LEVEL_MIRROR: u32 = 3;
-/// The format level at which etcd nodes store segments, and a new etcd cluster starts.
-pub const LEVEL_SEGMENTS: u32 = 5;
+/// The lowest format level. Every node image since 0.3.0 supports it, so it needs no negotiation.
+pub const LEVEL_MIN: u32 = 5;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a
 /// view that no node has confirmed.
 pub const TAKEOVER_GRACE_MS: u64 = 3_000;
@@ -152,6 +146,9 @@ pub const TRIAL_OUTAGE_MS: u64 = 10_000;
 pub const TRIAL_ATTEMPTS_MAX: u32 = 3;
 /// How long a running container gets to start when a spec that was rolled back is tried again.
 pub const TRIAL_RETRY_MS: u64 = 1_800_000;
+/// The slowest rate at which a pod under trial may copy etcd's tables into segments. A starting node
+/// reports no progress, so it gets the time for all its data at this rate, which any working disk exceeds.
+pub const CONVERSION_MIN_BYTES_PER_MS: u64 = 4 << 10;
 /// How often the replacement of a working pod or volume is checked again after a refusal.
 pub const REPLACEMENT_CHECK_MS: u64 = 30_000;
 /// How long a cluster may be not `Ready` before its upgrade counts as stopped, or as deferred if it has

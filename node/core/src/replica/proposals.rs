@@ -15,7 +15,7 @@ impl Replica {
     }
 
     /// Like [`Replica::propose`], but puts a clock entry with `unix_ms` first if one is due. It
-    /// shares the commands' sync. Pass `None` below format level 2.
+    /// shares the commands' sync.
     pub fn propose_at(
         &mut self,
         now: Micros,

@@ -77,7 +77,8 @@ impl CompactionBackoff {
 /// is cut only after the alert has warned that it does not fit.
 fn is_short_of_space<R: Replication<Outcome>>(node: &Node<R>, retention: Retention) -> bool {
     let view = node.view();
-    let is_reached = |quota: u64| view.counted_bytes() >= quota / 100 * SPARE_HISTORY_QUOTA_PERCENT;
+    let is_reached =
+        |quota: u64| view.retained_bytes() >= quota / 100 * SPARE_HISTORY_QUOTA_PERCENT;
     view.needs_compaction()
         || (matches!(retention, Retention::UntilNearQuota(_))
             && node.quota_bytes().is_some_and(is_reached))

@@ -23,10 +23,6 @@ pub const COMPACTION_REVISIONS_INTERVAL_MS: u64 = 300_000;
 
 /// Interval between quota checks, which also recompute a disk-derived quota.
 pub const QUOTA_CHECK_MS: u64 = 1_000;
-/// Delay before the first repeated merge of a state that is near its quota. Doubles each time.
-pub const MERGE_RETRY_MIN_MS: u64 = 30_000;
-/// Maximum delay between such merges.
-pub const MERGE_RETRY_MAX_MS: u64 = 3_600_000;
 
 /// The versions that one step counts after a tenant's ranges have changed. Tests take many steps.
 pub const LEDGER_VERSIONS_PER_STEP: usize = if cfg!(test) { 3 } else { 4_096 };

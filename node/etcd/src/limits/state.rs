@@ -14,6 +14,9 @@ pub const RECORDS_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
 pub const RESPONSES_PER_APPLY_BYTES: usize = 16 * 1024 * 1024;
 /// An apply group ends once it has this many engine changes. A tiny entry can delete a whole range.
 pub const CHANGES_PER_APPLY: usize = 16_384;
+/// An apply group ends once its transactions have this many comparisons and operations. Each takes a few
+/// bytes in the log, and over a hundred once decoded or answered.
+pub const OPERATIONS_PER_APPLY: usize = 16_384;
 /// One entry's records are written to the engine in parts of this many, so that deleting a large
 /// range needs little memory.
 pub const RECORDS_PER_PART: u32 = 16_384;
@@ -27,8 +30,6 @@ pub const PREFETCH_THREADS_MAX: usize = 8;
 pub const SWEEP_KEYS_PER_APPLY: usize = 2_048;
 /// Versions that a compaction's sweep deletes per apply group.
 pub const SWEEP_VERSIONS_PER_APPLY: usize = 4_096;
-/// Interval of a physical compaction's sweep entries while the engine is backlogged.
-pub const SWEEP_PAUSE_MS: u64 = 100;
 /// Maximum number of sweep entries logged for one physical compaction.
 pub const SWEEP_ENTRIES_MAX: usize = 1_000_000;
 /// Sweep entries that the primary logs per lease tick, in addition to the sweeping done by every
@@ -44,24 +45,12 @@ pub const READ_AHEAD_AFTER_RECORDS: u32 = 8;
 pub const READ_AHEAD_GAP_RECORDS: u8 = 4;
 /// Apply groups between two refreshes of the size on disk.
 pub const DISK_BYTES_EVERY_GROUPS: u32 = 64;
-/// A smaller state is not merged to reclaim space. This is half of the smallest quota.
-pub const RECLAIM_MIN_BYTES: u64 = 8 * 1024 * 1024;
-/// Maximum number of running or queued merges. They run one at a time.
+/// Maximum number of running or queued defragmentations. They run one at a time.
 pub const RECLAIMS_MAX: usize = 3;
-/// The disk space that must stay free in addition to a merge's output. It covers the merge's own
-/// reserve and one log segment.
-pub const RECLAIM_RESERVE_BYTES: u64 = 320 * 1024 * 1024;
-/// Delay before a failed conversion to segments is tried again.
-pub const CONVERSION_RETRY_MS: u64 = 5 * 60_000;
-/// Delay before a conversion is tried again if it met damaged data, or if the disk still seems to
-/// lack the space.
-pub const CONVERSION_FUTILE_RETRY_MS: u64 = 60 * 60_000;
 /// What a record counts toward the quota beyond its encoding: its revision and its checksum.
 pub const QUOTA_RECORD_BYTES: u64 = 21;
 /// What a lease counts toward the quota.
 pub const QUOTA_LEASE_BYTES: u64 = 32;
-/// Maximum number of records whose sizes are encoded together.
-pub const SIZES_PER_CHUNK: usize = 64;
 /// Target size of a snapshot chunk.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 /// Maximum number of records that a chunk names as already held by the receiver. Part of snapshot

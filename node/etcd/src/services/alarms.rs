@@ -1,12 +1,11 @@
 //! A node's alarms: those that clients activated for the cluster, and its own automatic NOSPACE.
 
-use standby_interface::{LEVEL_2, Replication};
+use standby_interface::Replication;
 use tonic::Status;
 
 use super::node::{Node, outcome_mismatch};
 use super::space_probe::SMALLEST_WRITE_BYTES;
 use crate::command::{Caller, Command};
-use crate::error::EtcdError;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::state::Outcome;
@@ -77,7 +76,7 @@ impl<R: Replication<Outcome>> Node<R> {
                 if automatic.is_some() {
                     self.space_probe().disarm();
                 }
-                // etcd's recovery from NOSPACE disarms, and that must not raise the format level.
+                // etcd's recovery from NOSPACE disarms, and that must work without a write.
                 if self.view().alarms().contains(&named) {
                     return self.log_alarm(request, caller).await;
                 }
@@ -92,8 +91,6 @@ impl<R: Replication<Outcome>> Node<R> {
         caller: Option<Caller>,
     ) -> Result<Vec<AlarmMember>, Status> {
         self.check_primary()?;
-        let raised = self.replication().require_level(LEVEL_2).await;
-        raised.map_err(EtcdError::from)?;
         match self.write_as(Command::Alarm(request), caller).await? {
             Outcome::Alarm(changed) => Ok(Vec::from_iter(changed?)),
             outcome => Err(outcome_mismatch(&outcome)),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use standby_interface::{LEVEL_2, Replication};
+use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
 use super::guard::Credentials;
@@ -14,6 +14,7 @@ use crate::auth::{Access, AuthStore, ROOT, new_token_key};
 use crate::call::Call;
 use crate::command::{self, Caller};
 use crate::error::{AuthError, EtcdError};
+use crate::limits::{AUTH_MEMORY_DIVISOR, PASSWORD_HASH_BYTES};
 use crate::pb::authpb::{Permission, permission::Type};
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::commandpb::{AddUser, Disable, SetPassword};
@@ -45,9 +46,20 @@ impl<R> Clone for AuthService<R> {
     }
 }
 
+/// Whether `change` makes the users and roles larger. An ordinary change of a password does not.
+fn takes_memory(change: &Change) -> bool {
+    match change {
+        Change::AddUser(_)
+        | Change::AddRole(_)
+        | Change::GrantRole(_)
+        | Change::GrantPermission(_) => true,
+        Change::SetPassword(set) => set.password_hash.len() > PASSWORD_HASH_BYTES,
+        _ => false,
+    }
+}
+
 impl<R: Replication<Outcome>> Node<R> {
-    /// Logs `change` and returns `true`, unless it fails or has no effect. Only a change that is
-    /// logged raises the format level.
+    /// Logs `change` and returns `true`, unless it fails or has no effect.
     pub(super) async fn change_auth(
         &self,
         change: Change,
@@ -57,7 +69,12 @@ impl<R: Replication<Outcome>> Node<R> {
         if self.view().auth().get().plan(&change)?.is_empty() {
             return Ok(false);
         }
-        self.replication().require_level(LEVEL_2).await?;
+        if let Some(limit) = self.view().memory().limit()
+            && takes_memory(&change)
+            && self.view().auth().get().memory_bytes() >= limit / AUTH_MEMORY_DIVISOR
+        {
+            return Err(AuthError::MemoryFull.into());
+        }
         let line = AuthChange::new(&change, call.as_ref().and_then(Call::trace));
         let written = self.write_as(command::auth(change), caller).await;
         let revision = written.as_ref().map(|_| self.view().auth().get().revision);

@@ -224,7 +224,7 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
                 attempts += 1;
             } else if is_done {
                 return Ok(Usage {
-                    database_bytes: view.counted_bytes(),
+                    database_bytes: view.retained_bytes(),
                     quota_bytes: self.node.quota_bytes(),
                     tenants: self
                         .node

@@ -3,12 +3,9 @@
 mod reads;
 mod traced;
 
-use std::time::Duration;
-
 use prost::Message;
 use standby_core::Position;
 use standby_interface::Replication;
-use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use super::guard::{Credentials, root_role};
@@ -18,7 +15,7 @@ use crate::auth::{Access, Permission};
 use crate::call::{Call, Effort};
 use crate::command;
 use crate::error::EtcdError;
-use crate::limits::{SWEEP_ENTRIES_MAX, SWEEP_PAUSE_MS};
+use crate::limits::SWEEP_ENTRIES_MAX;
 use crate::pb::etcdserverpb::kv_server::Kv;
 use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
@@ -109,9 +106,6 @@ impl<R: Replication<Outcome>> KvService<R> {
         for _ in 0..SWEEP_ENTRIES_MAX {
             if !self.node.view().is_sweeping() || self.node.view().sweep_awaits_listings() {
                 return Ok(());
-            }
-            if !self.node.view().can_sweep() {
-                sleep(Duration::from_millis(SWEEP_PAUSE_MS)).await;
             }
             self.node.write(command::sweep()).await?;
         }

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use prost::Message as _;
-use standby_interface::{LEVEL_3, LEVEL_4, Replication, ReplicationError};
+use standby_interface::{Replication, ReplicationError};
 
 use super::node::Node;
 use crate::blocking::run_blocking;
@@ -52,16 +52,7 @@ impl<R: Replication<Outcome>> Node<R> {
     async fn try_mirror(&self, call: Call) -> Result<Reply, Refused> {
         self.replication().read_barrier().await?;
         let view = self.view();
-        // Any other cluster must stay at its format level.
         if view.is_mirroring() {
-            let forces = |command: &Mirror| matches!(command.step, Some(Step::Force(_)));
-            let level = if call.commands.iter().any(forces) {
-                LEVEL_4
-            } else {
-                LEVEL_3
-            };
-            let raised = self.replication().require_level(level).await;
-            raised.map_err(EtcdError::from)?;
             self.admit_mirrored(&call.commands)?;
             try_join_all(
                 call.commands

@@ -54,7 +54,7 @@ impl<R: Replication<Outcome>> Node<R> {
             stored,
             inherited_bytes,
             quota_bytes: self.limits().tenant_quota_bytes?,
-            free_disk_bytes: store_bytes.saturating_sub(self.view().counted_bytes()),
+            free_disk_bytes: store_bytes.saturating_sub(self.view().retained_bytes()),
             used_memory_bytes: memory.state_bytes(),
             free_memory_bytes: memory.state_max().saturating_sub(memory.state_bytes()),
         })

@@ -19,8 +19,8 @@ use crate::auth::{Access, AuthStore};
 use crate::command::{self, Caller, Command};
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{
-    MAX_LEASE_TTL_S, PREFETCH_ENTRIES, RESPONSES_PER_APPLY_BYTES, SWEEP_KEYS_PER_APPLY,
-    SWEEP_VERSIONS_PER_APPLY,
+    MAX_LEASE_TTL_S, OPERATIONS_PER_APPLY, PREFETCH_ENTRIES, RESPONSES_PER_APPLY_BYTES,
+    SWEEP_KEYS_PER_APPLY, SWEEP_VERSIONS_PER_APPLY,
 };
 use crate::pb::commandpb::{AuthChange, GrantLease, RevokeLease};
 use crate::pb::etcdserverpb::{
@@ -53,10 +53,14 @@ impl EtcdState {
         self.sweep(&mut group)?;
         let mut outcomes = Vec::with_capacity(entries.len());
         let mut responses_bytes = 0;
+        let mut operations = 0;
         let mut decoded = VecDeque::new();
         for (at, entry) in entries.iter().enumerate() {
             if decoded.is_empty() {
-                decode_next(&entries[at..], &mut decoded);
+                if operations >= OPERATIONS_PER_APPLY {
+                    break;
+                }
+                operations += decode_next(&entries[at..], &mut decoded);
                 let commands = decoded.iter().flatten().flatten();
                 self.prefetch(commands.map(|(command, _)| command), responses, &group);
             }
@@ -284,17 +288,12 @@ impl EtcdState {
             if let Some(ledger) = &group.ledger {
                 for (key, versions, memory_bytes) in freed {
                     let disk_bytes =
-                        counting::disk_bytes(&core, &*self.shared.engine, &key, &dropped[versions]);
+                        counting::disk_bytes(&*self.shared.engine, &key, &dropped[versions]);
                     let change = Stored {
                         disk_bytes: -disk_bytes.map_err(storage)?,
                         memory_bytes: -memory_bytes.cast_signed(),
                     };
                     ledger.write().book(&key, change);
-                }
-            }
-            if let Some(sizes) = &mut core.sizes {
-                for rev in &dropped {
-                    sizes.remove(*rev);
                 }
             }
         }
@@ -307,14 +306,27 @@ impl EtcdState {
 }
 
 /// Decodes as many of the first `entries` as are prefetched together. An entry without a command
-/// becomes `None`.
-fn decode_next(entries: &[Entry], decoded: &mut VecDeque<Option<Result<Decoded, MachineError>>>) {
+/// becomes `None`. Returns the number of operations in their transactions.
+fn decode_next(
+    entries: &[Entry],
+    decoded: &mut VecDeque<Option<Result<Decoded, MachineError>>>,
+) -> usize {
     let decode = |entry: &Entry| {
         let decoded = command::decode_with_caller(entry.payload.clone());
         decoded.map_err(|error| undecodable(entry.position, error.to_string()))
     };
-    let entries = entries.iter().take(PREFETCH_ENTRIES);
-    decoded.extend(entries.map(|entry| (entry.kind == EntryKind::Data).then(|| decode(entry))));
+    let mut operations = 0;
+    for entry in entries.iter().take(PREFETCH_ENTRIES) {
+        let command = (entry.kind == EntryKind::Data).then(|| decode(entry));
+        if let Some(Ok((Command::Txn(txn), _))) = &command {
+            operations += command::operations(txn);
+        }
+        decoded.push_back(command);
+        if operations >= OPERATIONS_PER_APPLY {
+            break;
+        }
+    }
+    operations
 }
 
 /// Decodes the new history recorded in an epoch's opening entry, if any.
@@ -446,6 +458,8 @@ fn change_auth(
     for (key, value) in pairs {
         let set = Arc::make_mut(store).set(&key, value.as_deref());
         set.map_err(EtcdError::Storage)?;
+        // A tiny entry rewrites a whole role.
+        group.records_bytes += value.as_ref().map_or(0, bytes::Bytes::len);
         group.batch.changes.push((key, value));
         group.changes_auth = true;
     }

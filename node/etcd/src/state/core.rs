@@ -16,7 +16,6 @@ use super::ledger::SharedLedger;
 use super::pins::Pins;
 use super::record_cache::RecordCache;
 use super::records;
-use super::sizes::Sizes;
 use super::space::Space;
 use crate::auth::Published;
 use crate::error::EtcdError;
@@ -44,8 +43,6 @@ pub(crate) struct Core {
     pub alarms: Alarms,
     pub mirroring: Option<Mirroring>,
     pub cache: RecordCache,
-    /// `None` once the engine is known to count its retained bytes.
-    pub sizes: Option<Sizes>,
     /// The newest revision that readers may see. Everything up to it is in the engine.
     pub readable: i64,
     /// The applied position that corresponds to `readable`.
@@ -72,7 +69,6 @@ impl Core {
             alarms: Alarms::default(),
             mirroring: None,
             cache: RecordCache::default(),
-            sizes: Some(Sizes::default()),
             readable: FIRST_REVISION,
             applied: Position::START,
             compacted: NOT_COMPACTED,

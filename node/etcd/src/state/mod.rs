@@ -6,7 +6,6 @@
 
 mod alarms;
 mod apply;
-mod convert;
 mod core;
 pub(crate) mod counters;
 mod etcd_file;
@@ -26,12 +25,10 @@ mod read_ahead;
 mod read_txn;
 mod rebase;
 mod rebuild;
-mod reclaim;
 mod record_cache;
 mod records;
 mod responses;
 mod salvage;
-mod sizes;
 mod snapshot;
 mod space;
 mod tombstones;
@@ -50,11 +47,10 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message as _;
 use standby_core::{Entry, EntryKind, Position};
-use standby_interface::{Conversion, MachineError, Rebase, SnapshotSource, StateMachine};
+use standby_interface::{MachineError, Rebase, SnapshotSource, StateMachine};
 use standby_store::engine::{Engine, EngineError};
 use standby_store::limits::ENGINE_RESYNC_RESERVE_BYTES;
 
-use self::convert::Converter;
 use self::core::{Core, Shared};
 use self::image::Image;
 use self::responses::Responses;
@@ -79,8 +75,7 @@ pub(crate) use ledger::Stored;
 pub(crate) use listing::{Cursor, Listing, Section, is_listable};
 pub(crate) use range::{has_revision_filters, is_key_order};
 pub(crate) use read_txn::ranges_of;
-pub use records::HOT_KEYS_FROM;
-pub(crate) use records::engine_options;
+pub use records::{HOT_KEYS_FROM, engine_options};
 pub use salvage::Salvage;
 pub(crate) use txn::{deleted_range, replaced_range};
 pub use txn::{is_read_only, is_serializable};
@@ -116,12 +111,6 @@ pub enum Outcome {
     Refused(EtcdError),
 }
 
-/// A restore that is complete in the engine, but has no key index yet. Reads fail meanwhile.
-#[derive(Clone, Copy)]
-struct Unloaded {
-    resumed: bool,
-}
-
 /// The state machine.
 pub struct EtcdState {
     shared: Arc<Shared>,
@@ -131,10 +120,10 @@ pub struct EtcdState {
     auth: Arc<AuthStore>,
     sink: Option<Arc<dyn EventSink>>,
     restore: snapshot::Restore,
-    converter: Converter,
     /// The state was dropped to make disk space for the restore in progress.
     discarded: bool,
-    unloaded: Option<Unloaded>,
+    /// A restore is complete in the engine, but has no key index yet. Reads fail meanwhile.
+    is_unloaded: bool,
     /// What the new cluster follows after a rebase.
     to_follow: Option<Mirroring>,
     groups: u32,
@@ -183,9 +172,8 @@ impl EtcdState {
             auth,
             sink: None,
             restore,
-            converter: Converter::default(),
             discarded: false,
-            unloaded: None,
+            is_unloaded: false,
             to_follow: None,
             groups: 0,
             unmeasured_bytes: 0,
@@ -311,9 +299,9 @@ impl EtcdState {
 
     /// Builds the in-memory state of a finished restore, unless that is done.
     fn load_restored(&mut self) -> Result<(), MachineError> {
-        let Some(Unloaded { resumed }) = self.unloaded else {
+        if !self.is_unloaded {
             return Ok(());
-        };
+        }
         let (core, head) = open::load(&*self.shared.engine)?;
         self.applied = core.applied;
         self.head = head;
@@ -330,11 +318,12 @@ impl EtcdState {
         }
         let history = open::history(&*self.shared.engine)?;
         self.shared.history.store(history, Ordering::Relaxed);
-        self.shared.record_restore(resumed);
+        self.shared.space.swept.store(0, Ordering::Relaxed);
+        self.shared.refresh_size();
         if let Some(sink) = &self.sink {
             sink.restored(head.revision);
         }
-        self.unloaded = None;
+        self.is_unloaded = false;
         Ok(())
     }
 
@@ -367,13 +356,13 @@ impl StateMachine for EtcdState {
     }
 
     fn needs_space(&self, entry: &Entry) -> bool {
-        // With segments, the metadata stays in memory until the next checkpoint. All reads wait for a
+        // The metadata stays in memory until the next checkpoint. All reads wait for a
         // command that a full disk accepts, and a deletion is accepted only while some space is left.
         let frees_space = || {
             let decoded = crate::command::decode(entry.payload.clone());
             decoded.is_ok_and(|command| crate::command::frees_space(&command))
         };
-        !self.view().has_segments() || (entry.kind == EntryKind::Data && !frees_space())
+        entry.kind == EntryKind::Data && !frees_space()
     }
 
     fn applied(&self) -> Position {
@@ -390,10 +379,6 @@ impl StateMachine for EtcdState {
         let (_, group) = self.apply_group(&[], Responses::Unwanted)?;
         self.publish(&group);
         Ok(true)
-    }
-
-    fn convert(&mut self, may_start: bool) -> Conversion {
-        self.convert_engine(may_start)
     }
 
     fn checkpoint(&mut self) -> Result<Position, MachineError> {
@@ -448,10 +433,10 @@ impl StateMachine for EtcdState {
     fn finish_offline_restore(&mut self, position: Position) -> Result<(), MachineError> {
         // The old and the new index need not fit in memory together.
         self.block_reads();
-        let resumed = self.restore.finish(&*self.shared.engine, position)?;
+        self.restore.finish(&*self.shared.engine, position)?;
         self.discarded = false;
         (self.head, self.applied) = (open::head(&*self.shared.engine)?, position);
-        self.unloaded = Some(Unloaded { resumed });
+        self.is_unloaded = true;
         Ok(())
     }
 

@@ -7,13 +7,12 @@ use std::thread;
 use prost::Message;
 use standby_core::Position;
 use standby_interface::MachineError;
-use standby_store::engine::{Engine, Layout, PairIter};
+use standby_store::engine::{Engine, PairIter};
 
 use super::core::Core;
 use super::index::{Change, KeyIndex, LoadBatch};
 use super::leases::Leases;
 use super::records::{self, Metadata};
-use super::sizes::Sizes;
 use super::{storage, undecodable};
 use crate::limits::{INDEX_LOAD_BYTES, INDEX_LOAD_DIVISOR};
 
@@ -23,15 +22,8 @@ pub(super) fn index(engine: &dyn Engine, core: &mut Core) -> Result<(), MachineE
     let to = &[records::RECORD + 1][..];
     let from = Bound::Included(from);
     let to = Bound::Excluded(to);
-    let pairs = if matches!(engine.layout(), Layout::Segments { .. }) {
-        core.sizes = None;
-        engine.summaries(from, to)
-    } else {
-        engine.range(from, to)
-    };
     let mut reader = Reader {
-        pairs,
-        sizes: core.sizes.as_mut(),
+        pairs: engine.summaries(from, to),
         leases: &mut core.leases,
         position: core.applied,
         newest: core.readable,
@@ -64,7 +56,6 @@ fn batch_bytes(index: &KeyIndex) -> usize {
 
 struct Reader<'a> {
     pairs: PairIter<'a>,
-    sizes: Option<&'a mut Sizes>,
     leases: &'a mut Leases,
     /// The applied position, for errors.
     position: Position,
@@ -84,9 +75,6 @@ impl Reader<'_> {
             let (key, record) = pair.map_err(storage)?;
             let change = self.decode(&key, &record, &mut kv);
             let change = change.map_err(|reason| undecodable(self.position, reason))?;
-            if let Some(sizes) = &mut self.sizes {
-                sizes.push(change.rev, record.len());
-            }
             batch.push(&kv.key, change);
             let lease = if kv.version == 0 { 0 } else { kv.lease };
             self.leases.bind(&kv.key, lease);

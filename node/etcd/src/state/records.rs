@@ -5,8 +5,8 @@
 //! | `k` revision (8 bytes, big-endian) sub (4 bytes, big-endian) | the `mvccpb.KeyValue`; a tombstone has only its key |
 //! | `l` lease ID (8 bytes, big-endian) | `statepb.Lease` |
 //! | `m` + name | format, applied position, revision, compacted and swept revision, history, partial, mirror, bump |
-//! | `n` alarm type (4 bytes) member ID (8 bytes) | empty; from format level 2 on |
-//! | `u` + name | users and roles; see [`crate::auth`]; from format level 2 on |
+//! | `n` alarm type (4 bytes) member ID (8 bytes) | empty |
+//! | `u` + name | users and roles; see [`crate::auth`] |
 //!
 //! Numbers are big-endian so that records sort by revision.
 
@@ -31,7 +31,7 @@ pub(crate) const META_SWEPT: &[u8] = b"mswept";
 pub(crate) const META_HISTORY: &[u8] = b"mhistory";
 /// Exists while records above the current revision do: the first parts of a large entry.
 pub(crate) const META_PARTIAL: &[u8] = b"mpartial";
-/// A `mirrorpb.Mirroring`, while the cluster follows another etcd. From format level 3 on.
+/// A `mirrorpb.Mirroring`, while the cluster follows another etcd.
 pub(crate) const META_MIRROR: &[u8] = b"mmirror";
 /// The revision of a *bump*, which is the empty record that `etcdutl snapshot restore
 /// --bump-revision` left in an imported etcd. etcd treats it as a key without a name, so it never
@@ -64,9 +64,10 @@ pub(super) fn summarize(record: &[u8]) -> Vec<u8> {
 }
 
 /// The engine's settings for this layout.
-pub(crate) fn engine_options() -> FjallOptions {
+#[must_use]
+pub fn engine_options() -> FjallOptions {
     FjallOptions {
-        undo_keys: &[META_APPLIED, META_REVISION, RESTORE_CURSOR],
+        uses_segments: true,
         summarize: Some(summarize),
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
     }

@@ -19,7 +19,7 @@ use std::path::Path;
 use bytes::Bytes;
 use prost::Message as _;
 use standby_core::{Index, Position};
-use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Reclaimed, Remains};
+use standby_store::engine::{Batch, Engine as _, FjallEngine, Gap, Remains};
 
 use self::budget::Budget;
 use self::keys::{Keys, Survey};
@@ -416,11 +416,6 @@ impl Salvage {
     pub fn write(&self, dir: &Path, applied: Position) -> io::Result<()> {
         let options = Memory::new(self.memory_limit).size_engine(&records::engine_options());
         let engine = FjallEngine::open(dir, &options).map_err(io::Error::other)?;
-        if self.remains.has_segments()
-            && engine.convert().map_err(io::Error::other)? != Reclaimed::Done
-        {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
         let write = |batch| engine.write(batch).map_err(io::Error::other);
         let mut batch = Batch::default();
         let mut bytes = 0;

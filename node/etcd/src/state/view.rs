@@ -15,7 +15,7 @@ use parking_lot::RwLockReadGuard;
 use prost::Message as _;
 use standby_core::Position;
 use standby_interface::Limit;
-use standby_store::engine::{Layout, Reclaimed};
+use standby_store::engine::Reclaimed;
 use tokio::sync::oneshot;
 
 use super::core::{Core, Shared, decode, fetch_from};
@@ -106,22 +106,14 @@ impl ReadView {
         self.shared.space.used()
     }
 
-    /// The size of the data that no compaction has deleted.
+    /// The size of the data that no compaction has deleted, which counts toward the quota.
     #[must_use]
     pub fn retained_bytes(&self) -> u64 {
         self.shared.space.retained()
     }
 
-    /// The size that counts toward the quota.
-    #[must_use]
-    pub fn counted_bytes(&self) -> u64 {
-        self.shared.space.counted()
-    }
-
-    /// Whether the records are in segments, as opposed to tables.
-    #[must_use]
-    pub fn has_segments(&self) -> bool {
-        matches!(self.shared.engine.layout(), Layout::Segments { .. })
+    pub(crate) fn has_space_to_delete(&self) -> bool {
+        self.shared.engine.free_bytes() >= crate::limits::DELETION_MIN_FREE_BYTES
     }
 
     /// How the process's memory is divided and used.
@@ -132,21 +124,20 @@ impl ReadView {
 
     /// Sets the maximum size of the state on disk.
     pub(crate) fn set_quota(&self, quota_bytes: u64) {
-        self.shared.set_quota(quota_bytes);
+        self.shared
+            .space
+            .quota
+            .store(quota_bytes, Ordering::Relaxed);
+        self.shared.refresh_size();
     }
 
-    /// Starts a background merge if it is worthwhile.
-    pub fn reclaim_if_due(&self) {
-        self.shared.reclaim_if_due();
-    }
-
-    /// Reclaims the disk space of compacted data. The merge continues if the future is dropped.
+    /// Reclaims the disk space of compacted data. That continues if the future is dropped.
     pub(crate) async fn reclaim(&self) -> Result<Reclaimed, EtcdError> {
         let (sender, receiver) = oneshot::channel();
         let on_done = |outcome| {
             let _ = sender.send(outcome);
         };
-        if !self.shared.rewrite(Shared::merge, on_done) {
+        if !self.shared.start_reclaim(on_done) {
             return Err(EtcdError::TooManyRequests(Limit::Maintenance));
         }
         Ok(receiver.await.map_err(|_| EtcdError::Stopped)??)
@@ -303,8 +294,7 @@ impl ReadView {
             core.index.get(&put.key, earlier)
         });
         for old in versions.take(RECENT_VERSIONS) {
-            let before =
-                counting::disk_bytes(&core, &*self.shared.engine, &put.key, &[old.modified])?;
+            let before = counting::disk_bytes(&*self.shared.engine, &put.key, &[old.modified])?;
             // With the old metadata, only the values differ in size.
             let after = KeyValue {
                 key: put.key.clone(),

@@ -252,9 +252,6 @@ impl<'a> WriteTxn<'a> {
     ) -> Result<(), EtcdError> {
         let record = records::encode_record(kv);
         self.group.records_bytes += record.len();
-        if let Some(sizes) = &mut self.core.sizes {
-            sizes.push(rev, record.len());
-        }
         self.group
             .batch
             .put(records::record_key(rev), record.clone());

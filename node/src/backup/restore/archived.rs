@@ -20,7 +20,6 @@ struct Restorer<'a, I: Interface> {
     choice: Choice,
     volume: &'a Volume,
     flags: &'a I::Options,
-    options: &'a Options,
 }
 
 pub(super) async fn fill<I: Interface>(
@@ -42,7 +41,6 @@ pub(super) async fn fill<I: Interface>(
         },
         volume,
         flags,
-        options,
     };
     let target = match options.time {
         Some(time_ms) => restorer.resolve(time_ms).await?,
@@ -96,7 +94,7 @@ impl<I: Interface> Restorer<'_, I> {
         loop {
             let plan = target::plan(&self.catalog, self.choice, target);
             let plan = plan.map_err(|error| first_error.take().unwrap_or(error))?;
-            let (_, mut machine) = empty_state::<I>(self.options, self.volume, self.flags)?;
+            let (_, mut machine) = empty_state::<I>(self.volume, self.flags)?;
             match restore_base(&self.archive, plan.base, &mut machine).await {
                 Err(error) if error.is_unreadable() => {
                     tracing::warn!(%error, "looking for an older base backup");

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, ValueEnum};
 use standby_archive::{BaseId, Error, Result, StoreOptions};
 use standby_interface::units::parse_size;
-use standby_interface::{LEVEL_2, LEVEL_3, LEVEL_5, LEVEL_MAX, cgroup_memory_limit};
+use standby_interface::{LEVEL_MAX, cgroup_memory_limit};
 use standby_mirror::{Omissions, SourceOptions};
+use standby_store::volume::LEVEL_MIN;
 
 use crate::backup::Encryption;
 use crate::config::InterfaceName;
@@ -93,10 +94,9 @@ pub struct Options {
     #[arg(long, value_enum, ignore_case = true, default_value_t = Revisions::Jump)]
     pub(super) revisions: Revisions,
 
-    /// The new cluster's format level; at least 2, or 3 with --follow. Versions up to 0.2.0 cannot
-    /// open a level above 3. Default: 5 for etcd, and 2 for ZEO.
+    /// The new cluster's format level. 1 to 5 all mean 5, which is the default.
     #[arg(long, env = "STANDBY_FORMAT_LEVEL", value_name = "LEVEL",
-          value_parser = clap::value_parser!(u32).range(2..=i64::from(LEVEL_MAX)))]
+          value_parser = clap::value_parser!(u32).range(1..=i64::from(LEVEL_MAX)))]
     format_level: Option<u32>,
 
     /// The node's --zeo-blob-dir, if it is run with one.
@@ -200,12 +200,7 @@ impl Options {
 
     /// The format level of the new volume.
     pub(super) fn level(&self) -> u32 {
-        let default = match self.interface {
-            InterfaceName::Etcd => LEVEL_5,
-            InterfaceName::Zeo => LEVEL_2,
-        };
-        let needed = if self.follow { LEVEL_3 } else { LEVEL_2 };
-        self.format_level.unwrap_or(default).max(needed)
+        self.format_level.unwrap_or(0).max(LEVEL_MIN)
     }
 
     pub(super) fn mark(&self) -> Option<u64> {

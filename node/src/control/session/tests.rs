@@ -32,7 +32,7 @@ fn status() -> Status {
     }
 }
 
-/// Sends `order` to a node that supports level 2 and has two entries of 100 kB. Returns the reply,
+/// Sends `order` to a node that supports level 6 and has two entries of 100 kB. Returns the reply,
 /// and the driver's commands.
 async fn execute(order: Option<v1::order::Order>) -> (v1::Report, Vec<Command>) {
     let (report, commands, _) = execute_all(vec![order]).await;
@@ -59,7 +59,7 @@ async fn execute_all(
     };
     writer.append(&[entry(1), entry(2)]).expect("append");
     let mut shared = Shared::new(Index(0));
-    shared.setup.capabilities.level_max = 2;
+    shared.setup.capabilities.level_max = 6;
     let (driver, mut inbox) = mpsc::unbounded_channel();
     let (_changes, changed) = watch::channel(0);
     let session = Session {
@@ -112,7 +112,7 @@ async fn execute_all(
 async fn report_lists_capabilities_and_lag() {
     let (report, _) = execute(Some(v1::order::Order::Ping(v1::Ping {}))).await;
     assert_eq!(report.features, standby_core::compat::FEATURES);
-    assert_eq!((report.level, report.level_max), (1, 2));
+    assert_eq!((report.level, report.level_max), (5, 6));
     assert_eq!(report.peers[0].lag_bytes, frame_bytes(100_000) as u64);
     assert_eq!(report.refused, "");
 }
@@ -139,8 +139,9 @@ async fn only_a_higher_supported_level_is_stored_and_the_view_is_always_taken() 
     for (level, raised, refused) in [
         (0, false, false),
         (1, false, false),
-        (2, true, false),
-        (3, false, true),
+        (5, false, false),
+        (6, true, false),
+        (7, false, true),
     ] {
         let push = v1::PushView {
             view: Some((&View::first(ClusterId("c".into()), node())).into()),
@@ -151,7 +152,7 @@ async fn only_a_higher_supported_level_is_stored_and_the_view_is_always_taken() 
         let raises =
             |command: &_| matches!(command, Command::Notification(Notification::RaiseLevel(_)));
         assert_eq!(commands.iter().any(raises), raised, "level {level}");
-        assert_eq!(report.refused.contains("format level 3"), refused);
+        assert_eq!(report.refused.contains("format level 7"), refused);
         assert!(matches!(
             commands.last(),
             Some(Command::Input(Input::View { .. }))

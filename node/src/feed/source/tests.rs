@@ -35,7 +35,7 @@ async fn first_reply(level: u32, cluster_id: Option<&str>) -> Reply {
     });
     let build = Build {
         interface: "etcd".into(),
-        capabilities: Capabilities::default(),
+        capabilities: Capabilities::own(),
         reads_stamps: false,
     };
     let (near, far) = tokio::io::duplex(64 << 10);
@@ -52,10 +52,10 @@ async fn first_reply(level: u32, cluster_id: Option<&str>) -> Reply {
 
 #[tokio::test]
 async fn a_newer_format_and_another_cluster_are_refused_distinctly() {
-    assert!(matches!(first_reply(1, None).await, Reply::Accepted { .. }));
+    assert!(matches!(first_reply(5, None).await, Reply::Accepted { .. }));
     for (level, cluster_id, kind, text) in [
-        (2, None, FailureKind::NewerFormat, "format level 2"),
-        (1, Some("other"), FailureKind::OtherCluster, "not other"),
+        (6, None, FailureKind::NewerFormat, "format level 6"),
+        (5, Some("other"), FailureKind::OtherCluster, "not other"),
     ] {
         let Reply::Refused(failure) = first_reply(level, cluster_id).await else {
             panic!("{kind:?} was not refused");

@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::SinkExt;
 use standby_core::{Epoch, Index, Message, Position, forward};
-use standby_store::volume::FIRST_LEVEL;
 use tokio::io::AsyncWrite;
 use tokio::sync::mpsc;
 use tokio_util::codec::{FramedWrite, LengthDelimitedCodec};
@@ -37,7 +36,7 @@ pub(super) struct Writer<'a, O, W> {
     follower: Option<Capabilities>,
     /// The `attempt` of the last snapshot announcement.
     announced: u64,
-    /// The highest format level sent.
+    /// The highest format level sent; zero at first.
     sent_level: u32,
 }
 
@@ -57,7 +56,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
             snapshot: None,
             follower: None,
             announced: 0,
-            sent_level: FIRST_LEVEL,
+            sent_level: 0,
         }
     }
 

@@ -188,19 +188,6 @@ fn snapshot_that_cannot_be_opened_fails_only_its_request() {
 }
 
 #[test]
-fn conversion_is_reported_on_a_full_disk_too() {
-    let running = start(Store::default());
-    assert_eq!(running.read().blocking_recv(), Ok(Ok(())));
-    running.shared.disk.free_bytes.store(0, Ordering::Relaxed);
-    running.shared.set_level(LEVEL_5);
-    let deadline = Instant::now() + TIMEOUT;
-    while running.store.lock().conversions == 0 {
-        assert!(Instant::now() < deadline, "the state is never asked");
-        std::thread::sleep(Duration::from_millis(5));
-    }
-}
-
-#[test]
 fn replay_that_would_fill_the_disk_waits_for_space() {
     let mut running = start_on_disk(Store::default(), 6 << 20, 9 << 20);
     assert_eq!(running.next_checkpoint(), Index(0));

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use standby_core::replica::{NotAccepting, ReadTicket};
 use standby_core::{Epoch, Index, Micros};
-use standby_interface::{LEVEL_2, ReplicationError};
+use standby_interface::ReplicationError;
 
 use super::Driver;
 use crate::limits::{BATCHES_IN_FLIGHT_MAX, PRUNE_EVERY_MS};
@@ -34,16 +34,12 @@ impl<O: Send + 'static> Driver<O> {
         replica.accepts_proposals() && !replica.is_being_replaced()
     }
 
-    /// Appends commands, dated if the format level allows it. Returns the index of the first.
+    /// Appends commands, after a clock entry if one is due. Returns the index of the first.
     pub(super) fn append_commands(&mut self, payloads: Vec<Bytes>) -> Result<Index, NotAccepting> {
         let now = self.parts.clock.now();
-        let date = self.date();
-        self.parts.replica.propose_at(now, date, payloads)
-    }
-
-    /// The time for a clock entry, if the format level allows one.
-    pub(super) fn date(&self) -> Option<u64> {
-        (self.parts.shared.level() >= LEVEL_2).then(unix_ms)
+        self.parts
+            .replica
+            .propose_at(now, Some(unix_ms()), payloads)
     }
 
     /// Has the entries up to `index` applied, and their clients answered.

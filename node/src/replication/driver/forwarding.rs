@@ -148,7 +148,7 @@ impl<O: Send + 'static> Driver<O> {
             }
         };
         let now = self.parts.clock.now();
-        let date = self.date();
+        let date = Some(crate::replication::unix_ms());
         let last = self.parts.replica.append_forwarded(now, date, admit)?;
         let first = last.0 + 1 - sizes.len() as u64;
         for (bytes, index) in sizes.into_iter().zip(first..) {

@@ -291,17 +291,17 @@ fn level_is_published_only_once_it_is_stored_with_a_view() {
     let Fixture {
         mut thread, dir, ..
     } = fixture();
-    thread.take(LogJob::RaiseLevel(2));
-    assert_eq!(thread.shared.level(), 1, "there is no view yet");
+    thread.take(LogJob::RaiseLevel(6));
+    assert_eq!(thread.shared.level(), 5, "there is no view yet");
     thread.take(LogJob::StoreView(stored(1)));
-    assert_eq!(thread.shared.level(), 2);
-    thread.take(LogJob::RaiseLevel(3));
-    thread.take(LogJob::RaiseLevel(2));
-    assert_eq!(thread.shared.level(), 3);
+    assert_eq!(thread.shared.level(), 6);
+    thread.take(LogJob::RaiseLevel(7));
+    thread.take(LogJob::RaiseLevel(6));
+    assert_eq!(thread.shared.level(), 7);
     let build = |level_max| crate::replication::Capabilities { level_max };
     let load = |level_max| crate::state::recovery::load_level(&thread.volume, &build(level_max));
-    assert_eq!(load(3).ok(), Some(3));
-    let refusal = format!("{:#}", load(2).expect_err("the build is too old"));
-    assert!(refusal.contains("format level 3"), "{refusal}");
+    assert_eq!(load(7).ok(), Some(7));
+    let refusal = format!("{:#}", load(6).expect_err("the build is too old"));
+    assert!(refusal.contains("format level 7"), "{refusal}");
     drop(dir);
 }

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index};
-use standby_interface::{Conversion, ZeoStatus};
+use standby_interface::ZeoStatus;
 use standby_store::disk::Inodes;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
-use standby_store::volume::FIRST_LEVEL;
+use standby_store::volume::LEVEL_MIN;
 use tokio::sync::{Notify, watch};
 
 use super::signals::{LogBacklog, LogSpace, Stopwatch};
@@ -80,7 +80,7 @@ pub struct LogShared {
 impl Default for LogShared {
     fn default() -> Self {
         Self {
-            level: watch::Sender::new(FIRST_LEVEL),
+            level: watch::Sender::new(LEVEL_MIN),
             awaits_space: AtomicBool::default(),
             syncing: Stopwatch::default(),
             snapshot_installed: AtomicBool::default(),
@@ -102,8 +102,6 @@ pub struct StateShared {
     pub applying: Stopwatch,
     /// The state's size on disk at the start or the last checkpoint.
     pub disk_bytes: AtomicU64,
-    /// The progress of the state's conversion.
-    pub conversion: Mutex<Conversion>,
     /// The state lacks old revisions that a fast recovery skipped.
     pub has_holes: AtomicBool,
     /// The number of parts that the state lacks, because a snapshot's source had lost them.
@@ -155,8 +153,6 @@ pub struct ClientsShared {
     pub applies_eagerly_until: AtomicU64,
     /// A switchover request: the epoch in which it was made, and the target.
     pub wants_switchover: Mutex<Option<(Epoch, String)>>,
-    /// The format level that each waiting call needs.
-    pub(in crate::replication) wanted_levels: Mutex<Vec<u32>>,
     /// Ordered commands on their way to the log. The driver takes them.
     pub(in crate::replication) ordered: OrderedQueue,
 }
@@ -181,8 +177,6 @@ pub struct InterfaceShared {
 pub struct ControlShared {
     /// When the leading operator's last command arrived, on the process clock.
     pub(super) last_operator_contact: AtomicU64,
-    /// Whether it is this node's turn to convert its state.
-    pub may_convert: AtomicBool,
 }
 
 /// Written by the connections to other nodes.

@@ -127,7 +127,14 @@ fn a_restore_file_of_version_1_sets_the_level_and_an_unfinished_one_stops_the_st
     let finished = "standby-restore 1 crc32c 2a58787c bytes 44\n\
                     {\"finished\":{\"level\":2,\"source\":\"loopback\"}}\n";
     std::fs::write(dir.path().join("restore"), finished).unwrap();
-    assert_eq!(load_level(&volume, &Capabilities::own()).unwrap(), 2);
+    assert_eq!(load_level(&volume, &Capabilities::own()).unwrap(), 5);
+    let newer = Restore::Finished {
+        level: 6,
+        source: None,
+    };
+    volume.store_restore(&newer).unwrap();
+    let error = load_level(&volume, &Capabilities::own()).unwrap_err();
+    assert!(error.to_string().contains("newer version"), "{error}");
     volume.store_restore(&Restore::Unfinished).unwrap();
     let error = load_level(&volume, &Capabilities::own()).unwrap_err();
     assert!(error.to_string().contains("unfinished restore"), "{error}");

@@ -1,7 +1,7 @@
-//! One numbered directory of an engine. It passes each call to the layout that its records have.
+//! One numbered directory of an engine.
 //!
-//! Every database has a fjall store. With tables, the store holds all pairs. With segments, it holds
-//! only the hot keys and the list of segments.
+//! Every database has a fjall store. With segments, the store holds only the hot keys and the list of
+//! segments. Otherwise its tables hold all pairs, as for ZEO's index.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -11,10 +11,9 @@ use bytes::Bytes;
 
 use super::error::EngineError;
 use super::fjall::{Store, StoreSnapshot, TableFiles};
-use super::interface::{Batch, Bounds, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};
+use super::interface::{Batch, Bounds, EngineSnapshot, Pair, PairIter, Reclaimed};
 use super::options::FjallOptions;
 use super::segments::{self, Segments};
-use super::tables::{self, Image};
 use crate::limits::SEGMENT_LIST_MEMTABLE_DIVISOR;
 use crate::scrub::Scrubbable;
 
@@ -31,15 +30,17 @@ pub(super) struct Database {
 }
 
 impl Database {
-    /// Opens the database in `dir`. A missing one is created with tables.
+    /// Opens the database in `dir`.
     pub fn open(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
         let store = open_store(dir, options, has_segments(dir))?;
         Self::with_store(dir, store, options)
     }
 
-    pub fn create_with_segments(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
-        let store = open_store(dir, options, true)?;
-        Segments::create(dir, &store)?;
+    pub fn create(dir: &Path, options: &FjallOptions) -> Result<Self, EngineError> {
+        let store = open_store(dir, options, options.uses_segments)?;
+        if options.uses_segments {
+            Segments::create(dir, &store)?;
+        }
         Self::with_store(dir, store, options)
     }
 
@@ -52,13 +53,9 @@ impl Database {
         Ok(Self { segments, store })
     }
 
-    pub fn layout(&self) -> Layout {
-        match &self.segments {
-            Some(segments) => Layout::Segments {
-                retained_bytes: segments.retained_bytes(),
-            },
-            None => Layout::Tables,
-        }
+    pub fn retained_bytes(&self) -> u64 {
+        let segments = self.segments.as_ref();
+        segments.map_or(0, |segments| segments.retained_bytes())
     }
 
     pub fn is_poisoned(&self) -> bool {
@@ -139,7 +136,7 @@ impl Database {
                 snapshot: segments.image(),
                 _database: self,
             }),
-            None => Box::new(Image::of(self.store)),
+            None => self.snapshot(),
         }
     }
 
@@ -161,7 +158,7 @@ impl Database {
     pub fn reclaim(&self) -> Result<Reclaimed, EngineError> {
         match &self.segments {
             Some(segments) => segments.reclaim(),
-            None => tables::merge_all(&self.store),
+            None => Ok(Reclaimed::Done),
         }
     }
 }
@@ -174,7 +171,6 @@ fn open_store(
     let mut options = options.clone();
     if has_segments {
         options.memtable_bytes /= SEGMENT_LIST_MEMTABLE_DIVISOR;
-        options.undo_keys = &[];
     }
     Store::open(dir, &options).map(Arc::new)
 }

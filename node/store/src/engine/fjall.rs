@@ -1,7 +1,8 @@
-//! One database of the fjall LSM tree, as both layouts use it.
+//! One database of the fjall LSM tree.
 //!
 //! This module handles what fjall leaves to its user; `docs/dev/engine.md` lists what that assumes.
-//! - Reads go through a snapshot, because plain reads can see a partly applied batch.
+//! - Reads go through a snapshot, which hides a partly applied batch unless a flush or merge ends
+//!   meanwhile. Users of a store must tolerate seeing the first changes of the batch that is being written.
 //! - Keys written once in ascending order need no compaction, because their SST files do not
 //!   overlap. One frequently rewritten key would make every file overlap all later ones and cause
 //!   repeated merges, so such hot keys get their own keyspace (see the option `hot_keys_from`).
@@ -29,10 +30,9 @@ mod store;
 mod unmarked;
 
 pub(super) use self::failure::record_failures;
-pub(super) use self::obsolete::{Run, files_of, release_gradually};
 pub use self::salvage::AfterBreak;
 pub(super) use self::salvage::{SalvagedStore, journaled_together, peek};
 pub(super) use self::scrub::TableFiles;
 pub(super) use self::snapshot::StoreSnapshot;
-pub(super) use self::store::{Keyspaces, Store, bytes_of};
+pub(super) use self::store::Store;
 pub(super) use self::unmarked::truncate_unmarked_journal;

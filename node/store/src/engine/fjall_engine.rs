@@ -1,5 +1,5 @@
-//! The production engine. It serves reads and writes from one current database, which a resync or a
-//! conversion can replace. Writes are not synced on the write path.
+//! The production engine. It serves reads and writes from one current database, which a resync can
+//! replace. Writes are not synced on the write path.
 //!
 //! A write can block indefinitely if flushing is stuck, so another thread must be able to report
 //! the stall.
@@ -7,36 +7,31 @@
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 use std::{fs, io};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use standby_core::texts::CANNOT_CONVERT;
 
-use super::convert::{self, Conversion};
 use super::database::{self, Database};
 use super::error::{EngineError, io_error};
 use super::fjall::{self, Store};
-use super::interface::{Batch, Engine, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};
+use super::interface::{Batch, Engine, EngineSnapshot, Pair, PairIter, Reclaimed};
 use super::options::FjallOptions;
 use super::resync::{self, Resync};
-use super::{directory, tables};
+use super::{convert, directory};
 use crate::disk::sync_directory;
 use crate::scrub::Scrubbable;
 
-/// An [`Engine`] backed by fjall, with its records in either [`Layout`].
+/// An [`Engine`] backed by fjall and, with [`FjallOptions::uses_segments`], by segments.
 pub struct FjallEngine {
     dir: PathBuf,
     options: FjallOptions,
-    /// The database that a resync is writing to replace `current`. This lock is taken before the
-    /// others.
+    /// The database that a resync is writing to replace `current`. This lock is taken first.
     resync: Mutex<Option<Resync>>,
-    /// The state of a conversion. Each write holds this lock, so a conversion can block writes.
-    conversion: Mutex<Conversion>,
     /// The database that serves reads and writes.
     current: RwLock<Database>,
-    /// Whether new databases get segments.
-    uses_segments: AtomicBool,
 }
 
 impl std::fmt::Debug for FjallEngine {
@@ -61,10 +56,43 @@ impl FjallEngine {
             dir: dir.to_owned(),
             options: options.for_replacement(),
             resync: Mutex::new(resync),
-            conversion: Mutex::default(),
-            uses_segments: AtomicBool::new(current.segments.is_some()),
             current: RwLock::new(current),
         })
+    }
+
+    /// Copies the records into segments, if they belong there and are still in tables. Call this
+    /// before the first write. An unfinished resync is discarded.
+    ///
+    /// # Errors
+    /// If the tables are damaged, or the disk has no space for the copy. The tables are then unchanged.
+    pub fn convert(&self) -> Result<(), EngineError> {
+        let tables = self.database();
+        if !self.options.uses_segments || tables.segments.is_some() {
+            return Ok(());
+        }
+        let started = Instant::now();
+        tracing::info!(
+            bytes = tables.disk_bytes(),
+            "copying the state from tables into segments"
+        );
+        self.abort_resync();
+        let copy = || {
+            convert::check_space(&tables, &self.options)?;
+            let segments = self.create_replacement()?;
+            convert::copy(&tables, &segments)?;
+            segments.persist()
+        };
+        copy().map_err(|error| {
+            self.abort_resync();
+            let cause = error.cause_message();
+            EngineError::new(error.kind(), format!("{CANNOT_CONVERT}: {cause}"))
+        })?;
+        self.finish_resync()?;
+        tracing::info!(
+            took_ms = started.elapsed().as_millis(),
+            "the state is stored in segments"
+        );
+        Ok(())
     }
 
     /// Discards what [`FjallOptions::keeps_leftovers`] has kept.
@@ -169,6 +197,17 @@ impl FjallEngine {
         self.database().store
     }
 
+    /// Begins a resync, and returns its database.
+    fn create_replacement(&self) -> Result<Database, EngineError> {
+        self.abort_resync();
+        let mut resync = self.resync.lock();
+        let number = directory::mark_unused_number(&self.dir).map_err(io_error)?;
+        let path = directory::database_path(&self.dir, number);
+        let database = Database::create(&path, &self.options)?;
+        *resync = Some(Resync::new(number, database.clone()));
+        Ok(database)
+    }
+
     fn resync_database(&self) -> Option<Database> {
         let resync = self.resync.lock();
         resync.as_ref().map(|resync| resync.database.clone())
@@ -206,19 +245,11 @@ impl Engine for FjallEngine {
     }
 
     fn write(&self, batch: Batch) -> Result<(), EngineError> {
-        let mut conversion = self.conversion.lock();
-        conversion.record(&batch)?;
-        let written = self.database().write(batch);
-        written.inspect_err(|_| conversion.cancel())
+        self.database().write(batch)
     }
 
     fn persist(&self) -> Result<(), EngineError> {
         self.database().persist()
-    }
-
-    fn is_backlogged(&self) -> bool {
-        let Database { segments, store } = self.database();
-        segments.is_none() && store.is_backlogged()
     }
 
     fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
@@ -238,18 +269,7 @@ impl Engine for FjallEngine {
     }
 
     fn begin_resync(&self) -> Result<(), EngineError> {
-        self.abort_resync();
-        let mut resync = self.resync.lock();
-        self.conversion.lock().cancel();
-        let number = directory::mark_unused_number(&self.dir).map_err(io_error)?;
-        let path = directory::database_path(&self.dir, number);
-        let database = if self.uses_segments.load(Ordering::Relaxed) {
-            Database::create_with_segments(&path, &self.options)?
-        } else {
-            Database::open(&path, &self.options)?
-        };
-        *resync = Some(Resync::new(number, database));
-        Ok(())
+        self.create_replacement().map(drop)
     }
 
     fn write_resync(&self, batch: Batch) -> Result<(), EngineError> {
@@ -280,7 +300,6 @@ impl Engine for FjallEngine {
     }
 
     fn finish_resync(&self) -> Result<(), EngineError> {
-        // The lock is held to the end, so that no conversion begins with the old database.
         let mut resync = self.resync.lock();
         let resynced = resync.as_ref().expect("begin_resync was called");
         resynced.database.persist()?;
@@ -294,8 +313,8 @@ impl Engine for FjallEngine {
         self.database().disk_bytes()
     }
 
-    fn layout(&self) -> Layout {
-        self.database().layout()
+    fn retained_bytes(&self) -> u64 {
+        self.database().retained_bytes()
     }
 
     fn free_bytes(&self) -> u64 {
@@ -305,43 +324,5 @@ impl Engine for FjallEngine {
 
     fn reclaim(&self) -> Result<Reclaimed, EngineError> {
         self.database().reclaim()
-    }
-
-    fn use_segments(&self) -> bool {
-        self.uses_segments.store(true, Ordering::Relaxed);
-        self.database().segments.is_none()
-    }
-
-    fn convert(&self) -> Result<Reclaimed, EngineError> {
-        if !self.use_segments() {
-            return Ok(Reclaimed::Done);
-        }
-        if let Some(shortfall) = tables::check_free_space(&self.store())? {
-            return Ok(shortfall);
-        }
-        // A resync must have the highest number, so a conversion never begins during one. A resync
-        // that begins later cancels the conversion.
-        let resync = self.resync.lock();
-        let old = self.database();
-        if old.segments.is_some() {
-            return Ok(Reclaimed::Done);
-        }
-        if resync.is_some() || old.store.is_removed() {
-            return Err(convert::interrupted());
-        }
-        let number = directory::mark_unused_number(&self.dir).map_err(io_error)?;
-        self.conversion.lock().begin()?;
-        drop(resync);
-
-        let converter = convert::Converter {
-            dir: &self.dir,
-            number,
-            options: &self.options,
-            old: &old,
-            conversion: &self.conversion,
-        };
-        let outcome = converter.run(|new| self.replace(new));
-        self.conversion.lock().cancel();
-        outcome
     }
 }

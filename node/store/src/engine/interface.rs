@@ -16,19 +16,6 @@ pub type PairIter<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + Sen
 /// The lower and upper bound of a range of keys.
 pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// How an engine stores its records, which are the pairs below the hot keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Layout {
-    /// The tables of an LSM tree. Deleted records keep their space until [`Engine::reclaim`], and the
-    /// engine does not know how much that is.
-    Tables,
-    /// Append-only segments. The engine reclaims the space of deleted records by itself.
-    Segments {
-        /// The size of the records that are not deleted.
-        retained_bytes: u64,
-    },
-}
-
 /// Changes that are applied atomically.
 #[derive(Debug, Default, Clone)]
 pub struct Batch {
@@ -48,7 +35,7 @@ impl Batch {
     }
 }
 
-/// The result of [`Engine::reclaim`] or [`Engine::convert`].
+/// The result of [`Engine::reclaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reclaimed {
     /// The space of deleted pairs was freed.
@@ -92,16 +79,12 @@ pub trait Engine: Send + Sync + 'static {
     fn last(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Result<Option<Pair>, EngineError>;
 
     /// Applies the batch atomically. It is visible at once and durable after [`Engine::persist`].
-    /// After a crash the engine holds a prefix of the batches written.
+    /// After a crash the engine holds a prefix of the batches written. Without segments, a concurrent
+    /// reader may see the first changes of the batch before the rest.
     fn write(&self, batch: Batch) -> Result<(), EngineError>;
 
     /// Makes everything written so far durable.
     fn persist(&self) -> Result<(), EngineError>;
-
-    /// Whether the caller should postpone deletions, because more of them would soon block all writes.
-    fn is_backlogged(&self) -> bool {
-        false
-    }
 
     /// Returns a value of a hot key from a batch that is known to be durable, without any I/O. Later
     /// batches may have changed the key.
@@ -150,29 +133,16 @@ pub trait Engine: Send + Sync + 'static {
     /// Bytes used on disk, including deleted pairs whose space has not been reclaimed.
     fn disk_bytes(&self) -> u64;
 
-    /// The layout of the current contents. A resync or a conversion can change it.
-    fn layout(&self) -> Layout {
-        Layout::Tables
+    /// The size of the records that are not deleted. Records are the pairs in segments.
+    fn retained_bytes(&self) -> u64 {
+        self.disk_bytes()
     }
 
     /// Free bytes on the disk.
     fn free_bytes(&self) -> u64;
 
-    /// Reclaims the space of deleted pairs. This is slow, and tables need free space equal to the
-    /// live data. Reads and writes continue. Calls must not overlap.
+    /// Reclaims the space of all deleted records, which is slow. Reads and writes continue.
     fn reclaim(&self) -> Result<Reclaimed, EngineError>;
-
-    /// Makes later resyncs write segments, which versions up to 0.2.0 cannot read. Returns whether
-    /// the current contents still need [`Engine::convert`].
-    fn use_segments(&self) -> bool {
-        false
-    }
-
-    /// Copies the current contents from tables to segments, and switches to those. It runs like
-    /// [`Engine::reclaim`], and must not overlap with it. A failure or a crash leaves the tables.
-    fn convert(&self) -> Result<Reclaimed, EngineError> {
-        Ok(Reclaimed::Done)
-    }
 }
 
 /// Whether no key can lie between the bounds, including when they are reversed.

@@ -9,11 +9,13 @@ use parking_lot::{Mutex, RwLock};
 
 use super::error::EngineError;
 use super::interface::{Batch, Engine, EngineSnapshot, Pair, PairIter, Reclaimed, is_empty_range};
+use super::segments::{HEADER_BYTES, KEY_BYTES};
 
 /// The contents of a [`MemoryEngine`]. Shared through an `Arc` and copied on write.
 pub type Content = BTreeMap<Bytes, Bytes>;
 
-/// An [`Engine`] backed by a sorted map. Nothing survives the process.
+/// An [`Engine`] backed by a sorted map. Nothing survives the process. It counts sizes as segments do, and
+/// takes every key of a record's length for a record.
 #[derive(Debug, Default)]
 pub struct MemoryEngine {
     map: RwLock<Arc<Content>>,
@@ -123,7 +125,15 @@ impl Engine for MemoryEngine {
         self.map
             .read()
             .iter()
-            .map(|(k, v)| (k.len() + v.len()) as u64)
+            .map(|(key, value)| (key.len() + value.len() + HEADER_BYTES - KEY_BYTES) as u64)
+            .sum()
+    }
+
+    fn retained_bytes(&self) -> u64 {
+        let map = self.map.read();
+        let records = map.iter().filter(|(key, _)| key.len() == KEY_BYTES);
+        records
+            .map(|(_, value)| (HEADER_BYTES + value.len()) as u64)
             .sum()
     }
 

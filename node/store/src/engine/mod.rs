@@ -7,9 +7,9 @@
 //! those below it:
 //! 1. `fjall_engine` holds the current database, which `resync` and `convert` replace. `salvage`
 //!    reads a damaged one.
-//! 2. `database` passes each call to the [`Layout`] that its records have.
-//! 3. `tables` and `segments` are the two layouts. Neither knows the other.
-//! 4. `fjall` wraps one database of the fjall LSM tree. Both layouts keep their hot keys in it.
+//! 2. `database` passes each call to its segments, or to its store if it has none.
+//! 3. `segments` holds etcd's records.
+//! 4. `fjall` wraps one database of the fjall LSM tree, which holds all other pairs.
 
 mod convert;
 mod damage;
@@ -25,13 +25,12 @@ mod options;
 mod resync;
 mod salvage;
 mod segments;
-mod tables;
 
 pub use self::damage::Gap;
 pub use self::error::{EngineError, EngineErrorKind};
 pub use self::fjall::AfterBreak;
 pub use self::fjall_engine::FjallEngine;
-pub use self::interface::{Batch, Engine, EngineSnapshot, Layout, Pair, PairIter, Reclaimed};
+pub use self::interface::{Batch, Engine, EngineSnapshot, Pair, PairIter, Reclaimed};
 #[cfg(feature = "memory-engine")]
 pub use self::memory::{Content, MemoryEngine};
 pub use self::options::{DamageHook, FjallOptions, Summarize};

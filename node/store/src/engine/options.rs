@@ -26,10 +26,9 @@ pub struct FjallOptions {
     /// First key of the hot keyspace. Keys below it are written once in ascending order; keys from
     /// it on are rewritten often. If it changes, the next open moves the affected keys.
     pub hot_keys_from: Option<&'static [u8]>,
-    /// The hot keys that may have an undo record in a journal written by version 0.2.0. An undo
-    /// record is the key's old value, placed in the main keyspace. Opening the database restores that
-    /// value, unless a table of the main keyspace holds a later change.
-    pub undo_keys: &'static [&'static [u8]],
+    /// Whether a new database keeps its records, the pairs below the hot keys, in segments. Their keys
+    /// must then have 13 bytes.
+    pub uses_segments: bool,
     /// Size in bytes at which a segment is sealed.
     pub segment_bytes: u64,
     /// If set, segments with large values also store their summaries, for `Engine::summaries`.
@@ -77,7 +76,7 @@ impl Default for FjallOptions {
             memtable_bytes: ENGINE_MEMTABLE_BYTES,
             workers: ENGINE_WORKERS,
             hot_keys_from: None,
-            undo_keys: &[],
+            uses_segments: false,
             segment_bytes: RECORD_SEGMENT_BYTES,
             summarize: None,
             on_damage: None,

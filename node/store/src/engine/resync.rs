@@ -71,14 +71,16 @@ pub(super) fn open(
     options: &FjallOptions,
 ) -> Result<(Database, Option<Resync>), EngineError> {
     let found = clean_up(dir).map_err(io_error)?;
-    if found.is_new {
+    let path = database_path(dir, found.current);
+    let database = if found.is_new {
         create_marker(dir, found.current).map_err(io_error)?;
-    }
-    let database = Database::open(&database_path(dir, found.current), options)?;
-    database.store.mark_current();
-    if found.is_new {
+        let created = Database::create(&path, options)?;
         remove_marker(dir, found.current).map_err(io_error)?;
-    }
+        created
+    } else {
+        Database::open(&path, options)?
+    };
+    database.store.mark_current();
     let Some(number) = found.resync else {
         return Ok((database, None));
     };
@@ -96,6 +98,9 @@ fn reopen_resync(dir: &Path, number: u64, options: &FjallOptions) -> Result<Resy
     // Empty the marker meanwhile, so that a database that crashes the process is opened only once.
     create_marker(dir, number).map_err(io_error)?;
     let database = Database::open(&database_path(dir, number), options)?;
+    if options.uses_segments && database.segments.is_none() {
+        return Err(io_error(io::Error::other("it has its records in tables")));
+    }
     let mut resync = Resync::new(number, database);
     resync.mark_resumable(dir)?;
     Ok(resync)

@@ -107,12 +107,6 @@ impl Remains {
         self.store.is_doubtful(key)
     }
 
-    /// Whether the records were in segments.
-    #[must_use]
-    pub const fn has_segments(&self) -> bool {
-        self.segments.is_some()
-    }
-
     /// The files with records that opening the engine would discard, each with the offset of the first.
     #[must_use]
     pub fn into_leftovers(self) -> Vec<(PathBuf, u64)> {
@@ -124,7 +118,7 @@ impl Remains {
     pub fn pairs(&self) -> impl Iterator<Item = io::Result<Pair>> {
         // With segments, everything in the store below the hot keys belongs to their list.
         let is_part_of_list = |pair: &io::Result<Pair>| {
-            self.has_segments()
+            self.segments.is_some()
                 && pair
                     .as_ref()
                     .is_ok_and(|(key, _)| key < self.store.hot_keys_from)

@@ -43,6 +43,8 @@ pub(super) use self::file::DIRECTORY;
 pub(super) use self::format::LIST_KEY;
 pub(super) use self::salvage::SalvagedSegments;
 pub(super) use self::snapshot::Snapshot;
+#[cfg(feature = "memory-engine")]
+pub(super) use self::{format::HEADER_BYTES, key::KEY_BYTES};
 
 /// An open database of segments, with the thread that checkpoints and collects it.
 pub(super) struct Segments {

@@ -1,5 +1,4 @@
 use std::fs;
-use std::ops::Bound::Unbounded;
 use std::path::Path;
 
 use standby_core::{Entry, Epoch, Index, Position};
@@ -81,7 +80,7 @@ fn flush_table(engine: &FjallEngine) {
     let mut batch = Batch::default();
     (0..20).for_each(|key| batch.put(vec![key], vec![key; 10_000]));
     engine.write(batch).unwrap();
-    assert_eq!(engine.image().range(Unbounded, Unbounded).count(), 20);
+    engine.flush();
 }
 
 #[test]
@@ -125,7 +124,7 @@ fn compactions_and_resyncs_cause_no_finding() {
     let mut scan = Meanwhile(|| {
         reads += 1;
         if reads == 1 {
-            engine.reclaim().unwrap();
+            engine.merge();
         } else if reads == 2 {
             engine.begin_resync().unwrap();
             engine.finish_resync().unwrap();

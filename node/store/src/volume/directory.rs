@@ -12,7 +12,7 @@ use super::error::VolumeError;
 use super::files::{self, LOCK_FILE, STATE_FILE};
 use super::identity::{self, DEFAULT_INTERFACE, Identity};
 use super::slots::{self, Slots};
-use super::state::{FIRST_LEVEL, State, StoredView};
+use super::state::{LEVEL_MIN, State, StoredView};
 use crate::disk::{DirectoryDisk, Disk, create_directory};
 
 /// A data directory, locked by this process until the value is dropped.
@@ -123,7 +123,7 @@ impl Volume {
             disk,
             identity,
             slots: None,
-            level: FIRST_LEVEL,
+            level: LEVEL_MIN,
             _lock: lock,
         }
     }
@@ -199,18 +199,29 @@ impl Volume {
         Ok(self.read_view()?.map(|(state, _)| state.into_view()))
     }
 
-    /// Returns the stored format level.
+    /// Returns the stored format level, or [`LEVEL_MIN`] if that is higher.
     ///
     /// # Errors
     /// Like [`Volume::load_view`].
     pub fn load_level(&self) -> Result<u32, VolumeError> {
         let state = self.read_view()?;
-        Ok(state.map_or(FIRST_LEVEL, |(state, _)| state.level()))
+        Ok(state.map_or(LEVEL_MIN, |(state, _)| state.level().max(LEVEL_MIN)))
     }
 
     /// Raises the format level that the next [`Volume::store_view`] stores. It never decreases.
     pub fn raise_level(&mut self, level: u32) {
         self.level = self.level.max(level);
+    }
+
+    /// Stores the view again if it was stored with a lower format level.
+    ///
+    /// # Errors
+    /// Like [`Volume::store_view`].
+    pub fn store_level(&mut self) -> Result<(), VolumeError> {
+        match self.read_view()? {
+            Some((state, _)) if state.level() < self.level => self.store_view(&state.into_view()),
+            _ => Ok(()),
+        }
     }
 
     /// After [`Volume::store_view`], the format level that it stored.

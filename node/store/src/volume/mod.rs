@@ -24,4 +24,4 @@ pub use identity::Identity;
 pub use repair::{FileRange, MetadataFile};
 pub use restore::Restore;
 pub use scrub::{ScrubFile, ScrubFinding, ScrubPass, ScrubPlace, StoredScrub};
-pub use state::{FIRST_LEVEL, PeerAddress, StoredView};
+pub use state::{LEVEL_MIN, PeerAddress, StoredView};

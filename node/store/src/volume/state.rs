@@ -8,8 +8,8 @@ use standby_core::View;
 
 use super::checksummed::Record;
 
-/// The format level of every build, and of a volume that stores none.
-pub const FIRST_LEVEL: u32 = 1;
+/// The lowest format level. Every build since 0.3.0 reads it, so a lower one counts as this.
+pub const LEVEL_MIN: u32 = 5;
 
 /// The addresses of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +70,7 @@ impl State {
     }
 
     pub(super) fn level(&self) -> u32 {
-        self.level.unwrap_or(FIRST_LEVEL)
+        self.level.unwrap_or(1)
     }
 
     pub(super) fn into_view(self) -> StoredView {

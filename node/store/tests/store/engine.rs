@@ -3,11 +3,12 @@
 use std::fs;
 use std::ops::Bound;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use standby_store::engine::{
-    Batch, Engine, EngineSnapshot, FjallEngine, FjallOptions, MemoryEngine, PairIter, Reclaimed,
+    Batch, Engine, EngineSnapshot, FjallEngine, FjallOptions, MemoryEngine, PairIter,
 };
 
 /// A small key space, so that keys collide.
@@ -33,7 +34,6 @@ enum Step {
     Snapshot,
     CheckSnapshot,
     Resync(Resync),
-    Reclaim,
     /// Reopens the engine with this `hot_keys_from`.
     Reopen(Option<&'static [u8]>),
 }
@@ -55,7 +55,7 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         10 => changes().prop_map(Step::Write),
         6 => (bound(), bound()).prop_map(|(from, to)| Step::Range(from, to)),
-        1 => prop_oneof![Just(Step::Persist), Just(Step::Reclaim)],
+        1 => Just(Step::Persist),
         1 => Just(Step::Snapshot),
         1 => Just(Step::CheckSnapshot),
         1 => Just(Step::Resync(Resync::Begin)),
@@ -159,7 +159,6 @@ fn run(steps: &[Step]) {
                 }
             }
             Step::Resync(step) => apply_resync_step([&model, &engine], step, &mut resyncing),
-            Step::Reclaim => assert_eq!(engine.reclaim().unwrap(), Reclaimed::Done),
             Step::Reopen(hot_keys_from) => {
                 image = None;
                 resyncing = false;
@@ -180,7 +179,7 @@ proptest! {
     }
 }
 
-fn copy_dir(from: &Path, to: &Path) {
+pub fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
@@ -434,14 +433,23 @@ fn destroyed_engine_opens_empty() {
     FjallEngine::destroy(&dir.path().join("missing")).unwrap();
 }
 
+/// The end of a flush shows fjall's readers a part of the batch that is being applied. Here each round
+/// is a checkpoint that starts a flush, which may end during the next one.
 #[test]
-fn readers_never_see_a_partial_batch() {
+fn readers_of_segments_never_see_a_partial_batch() {
+    const KEYS: u16 = 1_000;
+    const ROUNDS: u32 = 100;
     let dir = tempfile::tempdir().unwrap();
-    let engine = open(&dir.path().join("engine"));
+    let options = FjallOptions {
+        uses_segments: true,
+        memtable_bytes: 64 << 10,
+        ..FjallOptions::with_hot_keys_from(b"l")
+    };
+    let engine = FjallEngine::open(dir.path(), &options).unwrap();
     let write = |round: u32| {
         let mut batch = Batch::default();
-        for key in 0..50_u8 {
-            batch.put(vec![key], round.to_be_bytes().to_vec());
+        for key in 0..KEYS {
+            batch.put(format!("l{key}"), round.to_be_bytes().to_vec());
         }
         engine.write(batch).unwrap();
     };
@@ -449,16 +457,52 @@ fn readers_never_see_a_partial_batch() {
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let mut last = 0;
-            while last < 500 {
+            while last < ROUNDS {
                 let pairs = all(&engine);
-                assert_eq!(pairs.len(), 50);
+                assert_eq!(pairs.len(), usize::from(KEYS));
                 assert!(pairs.iter().all(|(_, value)| *value == pairs[0].1));
                 last = u32::from_be_bytes(pairs[0].1[..].try_into().unwrap());
             }
         });
-        (1..=500).for_each(write);
+        (1..=ROUNDS).for_each(write);
         reader.join().unwrap();
     });
+    let tables = fs::read_dir(dir.path().join("1/keyspaces/2/tables")).unwrap();
+    assert!(tables.count() > 0, "nothing was flushed");
+}
+
+/// ZEO's pack removes an object's revisions oldest first. In another order, a reader would find an old
+/// revision of a deleted object.
+#[test]
+fn readers_of_tables_see_the_changes_of_a_batch_in_order() {
+    const KEYS: u16 = 2_000;
+    const ROUNDS: u8 = 100;
+    let dir = tempfile::tempdir().unwrap();
+    let options = FjallOptions {
+        memtable_bytes: 64 << 10,
+        ..FjallOptions::default()
+    };
+    let engine = FjallEngine::open(dir.path(), &options).unwrap();
+    let round_of = |key: u16| {
+        engine
+            .get(&key.to_be_bytes())
+            .unwrap()
+            .map(|value| value[0])
+    };
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            for round in 1..=ROUNDS {
+                let mut batch = Batch::default();
+                (0..=KEYS).for_each(|key| batch.put(key.to_be_bytes().to_vec(), vec![round]));
+                engine.write(batch).unwrap();
+            }
+        });
+        while !writer.is_finished() {
+            let last = round_of(KEYS);
+            assert!(round_of(0) >= last);
+        }
+    });
+    assert_eq!(round_of(KEYS), Some(ROUNDS));
 }
 
 #[test]
@@ -493,9 +537,18 @@ fn corrupt_sealed_journal_fails_every_open() {
 fn damaged_manifest_fails_the_open_and_loses_no_table() {
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions::default();
-    let engine = open(dir.path());
-    engine.write(one("flushed")).unwrap();
-    engine.reclaim().unwrap();
+    let flushing = FjallOptions {
+        memtable_bytes: 100,
+        ..FjallOptions::default()
+    };
+    let engine = FjallEngine::open(dir.path(), &flushing).unwrap();
+    let large = (b"flushed".to_vec(), Some(vec![7; 100]));
+    engine.write(batch(&[large])).unwrap();
+    let started = Instant::now();
+    while !dir.path().join("1/keyspaces/1/tables/0").exists() {
+        assert!(started.elapsed() < Duration::from_mins(1), "no flush");
+        std::thread::sleep(Duration::from_millis(1));
+    }
     engine.write(one("journaled")).unwrap();
     engine.persist().unwrap();
     drop(engine);

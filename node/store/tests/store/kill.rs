@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use standby_core::{Entry, Epoch, Index, Position};
@@ -13,6 +14,7 @@ use standby_store::engine::{Batch, Engine, FjallEngine, FjallOptions};
 use standby_store::log::{Log, LogOptions};
 use standby_store::volume::Volume;
 
+use crate::engine::copy_dir;
 use crate::support::{block_volumes, open_volume};
 
 const ROUNDS: u64 = 10;
@@ -42,13 +44,14 @@ fn entry(epoch: u64, index: u64) -> Entry {
 /// Small enough that the engine flushes constantly.
 const MEMTABLE_BYTES: u64 = 16 << 10;
 
-fn open_engine(volume: &Volume) -> FjallEngine {
+fn open_engine(dir: &Path, uses_segments: bool) -> FjallEngine {
     let options = FjallOptions {
+        uses_segments,
         memtable_bytes: MEMTABLE_BYTES,
         segment_bytes: MEMTABLE_BYTES / 4,
         ..FjallOptions::with_hot_keys_from(APPLIED)
     };
-    FjallEngine::open(&volume.engine_dir(), &options).unwrap()
+    FjallEngine::open(dir, &options).unwrap()
 }
 
 fn record_key(index: u64) -> Vec<u8> {
@@ -82,15 +85,14 @@ fn apply(engine: &FjallEngine, index: u64) {
 fn write_until_killed(dir: &Path, has_segments: bool) -> ! {
     let volume = Volume::open(dir, "writer").unwrap();
     let (mut log, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
-    let engine = Arc::new(open_engine(&volume));
+    let engine = Arc::new(open_engine(&volume.engine_dir(), has_segments));
     if has_segments {
-        // The first kills may land in the conversion, and later ones in collections.
+        // Some kills land in collections.
         let engine = Arc::clone(&engine);
         std::thread::spawn(move || {
-            engine.convert().unwrap();
             loop {
                 engine.reclaim().unwrap();
-                std::thread::sleep(std::time::Duration::from_millis(5));
+                std::thread::sleep(Duration::from_millis(5));
             }
         });
     }
@@ -160,7 +162,7 @@ fn kill_writer(test: &str, dir: &Path, reports: u64) -> u64 {
     durable
 }
 
-fn check(dir: &Path, durable: u64) {
+fn check(dir: &Path, durable: u64, has_segments: bool) {
     let volume = open_volume(dir, "writer", "etcd").unwrap();
     let (_, reader, recovered) = Log::open(&volume.log_dir(), options()).unwrap();
     assert_eq!(recovered.damaged, None);
@@ -173,7 +175,7 @@ fn check(dir: &Path, durable: u64) {
             next = next.next();
         }
     }
-    let engine = open_engine(&volume);
+    let engine = open_engine(&volume.engine_dir(), has_segments);
     let applied = applied(&engine);
     assert!(
         applied >= recovered.base.index.0,
@@ -183,6 +185,10 @@ fn check(dir: &Path, durable: u64) {
         applied <= last,
         "applied {applied} but the log ends at {last}"
     );
+    assert_holds_prefix(&engine, applied);
+}
+
+fn assert_holds_prefix(engine: &FjallEngine, applied: u64) {
     let pairs = engine.range(Bound::Unbounded, Bound::Excluded(APPLIED));
     let found: Vec<_> = pairs.map(|pair| pair.unwrap().0).collect();
     let expected: Vec<_> = (1..=applied)
@@ -210,7 +216,7 @@ fn kill_repeatedly(test: &str, has_segments: bool) {
         let killed = kill_writer(test, dir.path(), 1 + round * 37 % 150);
         assert!(killed >= durable);
         durable = killed;
-        check(dir.path(), durable);
+        check(dir.path(), durable, has_segments);
     }
     assert!(durable > ROUNDS);
     assert_eq!(
@@ -225,7 +231,60 @@ fn durable_writes_survive_sigkill() {
 }
 
 #[test]
-fn durable_writes_survive_sigkill_in_a_conversion_and_in_segments() {
-    let test = "kill::durable_writes_survive_sigkill_in_a_conversion_and_in_segments";
+fn durable_writes_survive_sigkill_in_segments() {
+    let test = "kill::durable_writes_survive_sigkill_in_segments";
     kill_repeatedly(test, true);
+}
+
+/// Kills a conversion of the engine in `dir` once `file` exists, or after its end.
+fn kill_conversion(test: &str, dir: &Path, file: &str) {
+    let _volumes_blocked = block_volumes();
+    let mut child = Command::new(std::env::current_exe().unwrap())
+        .args(["--exact", test])
+        .env(DIR, dir)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let started = Instant::now();
+    while !dir.join(file).exists() && child.try_wait().unwrap().is_none() {
+        assert!(started.elapsed() < Duration::from_mins(1), "timed out");
+        std::thread::yield_now();
+    }
+    child.kill().unwrap();
+    child.wait().unwrap();
+}
+
+#[test]
+fn a_killed_conversion_leaves_the_tables_or_the_segments_whole() {
+    const ENTRIES: u64 = 2_000;
+    if let Some(dir) = std::env::var_os(DIR) {
+        return open_engine(Path::new(&dir), true).convert().unwrap();
+    }
+    let test = "kill::a_killed_conversion_leaves_the_tables_or_the_segments_whole";
+    let tables = tempfile::tempdir().unwrap();
+    let engine = open_engine(tables.path(), false);
+    (1..=ENTRIES).for_each(|index| apply(&engine, index));
+    drop(engine);
+    let mut interrupted = 0;
+    for file in [
+        "2.filling",
+        "2",
+        "2/keyspaces/2",
+        "2/segments",
+        "2/segments/0000000000.records",
+        "1.removed",
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        copy_dir(tables.path(), dir.path());
+        kill_conversion(test, dir.path(), file);
+        interrupted += u32::from(dir.path().join("2.filling").exists());
+        let engine = open_engine(dir.path(), true);
+        for _ in 0..2 {
+            assert_eq!(applied(&engine), ENTRIES, "{file}");
+            assert_holds_prefix(&engine, ENTRIES);
+            engine.convert().unwrap();
+        }
+        assert!(FjallEngine::has_segments(dir.path()));
+    }
+    assert!(interrupted > 0, "every kill came too late");
 }

@@ -8,7 +8,6 @@ mod log;
 mod log_clock;
 mod log_damage;
 mod log_model;
-mod reclaim;
 mod support;
 mod volume;
 mod volume_crash;

@@ -12,7 +12,6 @@ use standby_core::{Entry, Epoch, Index, Position};
 use standby_store::disk::{Disk, DiskFile};
 use standby_store::log::{Log, LogError, LogOptions, LogReader, LogWriter, Recovered};
 use standby_store::volume::{Volume, VolumeError};
-use standby_testkit::Tmpfs;
 
 /// A forked child holds the file locks of all threads until it executes its program. A volume that is
 /// dropped meanwhile stays locked, and opening it again would fail. So a test holds this lock for
@@ -29,16 +28,6 @@ pub fn block_volumes() -> impl Drop {
 pub fn open_volume(dir: &Path, node_name: &str, interface: &str) -> Result<Volume, VolumeError> {
     let _no_process_starts = STARTING_PROCESS.read();
     Volume::open_for(dir, node_name, interface)
-}
-
-/// Runs `test` in a file system of `size_mib` MiB. Mounting and unmounting it start processes.
-pub fn on_tmpfs(size_mib: u64, test: impl FnOnce(&Path)) {
-    let blocked = block_volumes();
-    let tmpfs = Tmpfs::mount(size_mib);
-    drop(blocked);
-    test(tmpfs.path());
-    let _blocked = block_volumes();
-    drop(tmpfs);
 }
 
 pub const BLOCK: usize = 4096;

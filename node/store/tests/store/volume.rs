@@ -259,13 +259,12 @@ fn files(dir: &Path) -> BTreeSet<(std::ffi::OsString, Vec<u8>)> {
 fn etcd_volume_names_no_interface_and_stores_even_the_first_level() {
     let dir = tempfile::tempdir().unwrap();
     let mut volume = open_volume(dir.path(), "db-1", "etcd").unwrap();
-    volume.raise_level(1);
     volume.store_view(&stored(3)).unwrap();
     let text = |name| fs::read_to_string(dir.path().join(name)).unwrap();
     assert!(text("identity").starts_with("standby-identity 1 "));
     assert!(!text("identity").contains("interface"));
     assert!(text("state").starts_with("standby-state 3 "));
-    assert_eq!(volume.load_level().unwrap(), 1);
+    assert_eq!(volume.load_level().unwrap(), 5);
 }
 
 #[test]
@@ -301,25 +300,30 @@ fn identity_of_version_2_is_read_and_written() {
 }
 
 #[test]
-fn state_of_version_3_is_read_and_written() {
+fn state_of_version_3_is_read_and_written_with_at_least_level_5() {
     let fixture = include_str!("../fixtures/state-3");
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
-    let mut volume = open(dir.path());
-    volume.raise_level(2);
-    volume.store_view(&stored(3)).unwrap();
+    open(dir.path()).store_view(&stored(3)).unwrap();
+    let body = |text: &str| text.lines().nth(1).unwrap().to_owned();
     assert_eq!(
-        fs::read_to_string(&path).unwrap().split('\0').next(),
-        Some(fixture)
+        body(&fs::read_to_string(&path).unwrap()),
+        body(fixture).replace("\"level\":2", "\"level\":5")
     );
-    drop(volume);
     fs::write(&path, fixture).unwrap();
     let mut volume = open(dir.path());
+    assert_eq!(volume.load_level().unwrap(), 5);
+    volume.store_level().unwrap();
+    assert!(fs::read_to_string(&path).unwrap().contains("\"level\":5"));
     assert_eq!(volume.load_view().unwrap(), Some(stored(3)));
+    volume.raise_level(6);
+    volume.store_level().unwrap();
+    drop(volume);
+    let mut volume = open(dir.path());
     volume.store_view(&stored(4)).unwrap();
     assert_eq!(
         volume.load_level().unwrap(),
-        2,
+        6,
         "a later view keeps the level"
     );
 }

@@ -97,10 +97,6 @@ async fn a_base_of_a_full_volume_leaves_the_node_running<W: Workload>() {
         .await
         .expect("start");
     cluster.enable_backups().await.expect("push");
-    cluster
-        .wait(0, "level 2", |report| report.level >= 2)
-        .await
-        .expect("stored");
     let mut writer = client::<W>(&cluster, 0).await;
     create_all(&mut writer, 0..5).await;
     catch_up(&cluster, 0).await;

@@ -18,7 +18,7 @@ use standby_etcd::pb::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest,
 };
 use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
-use standby_interface::{LEVEL_2, LEVEL_5, StateMachine as _};
+use standby_interface::StateMachine as _;
 use standby_store::engine::{Engine as _, FjallEngine};
 
 use super::history::{History, KEYS, Subject, padded, replay, unpadded};
@@ -57,13 +57,13 @@ fn listing<'a>(users: impl Iterator<Item = &'a str>) -> Version {
 }
 
 impl Requests {
-    pub fn new(level: u32) -> Self {
+    pub fn new(uses_segments: bool) -> Self {
         let empty = State {
             mark: 1,
             ..State::default()
         };
         Self {
-            history: History::new(empty, level),
+            history: History::new(empty, uses_segments),
             leases: BTreeMap::new(),
             users: BTreeSet::new(),
         }
@@ -234,12 +234,8 @@ impl Subject for Client {
         let auth_from = rng
             .random_bool(0.4)
             .then(|| rng.random_range(0..ENTRIES / 2));
-        let lowest_level = auth_from.map_or(1, |_| LEVEL_2);
-        let mut requests = Requests::new(if rng.random_bool(0.8) {
-            LEVEL_5
-        } else {
-            lowest_level
-        });
+        // The others are volumes of earlier versions.
+        let mut requests = Requests::new(rng.random_bool(0.8));
         requests.history.keys.insert(USERS);
         let compacts = rng.random_bool(0.5);
         while requests.history.next_index() < ENTRIES {
@@ -256,16 +252,10 @@ impl Subject for Client {
     fn apply(dir: &Path, history: &History, entries: &[Entry]) {
         let engine = FjallEngine::open(dir, &history.engine_options(HOT_KEYS_FROM));
         let engine = Arc::new(engine.expect("open the engine"));
-        let has_segments = history.level == LEVEL_5;
-        if has_segments {
-            engine.convert().expect("use segments");
-        }
         let mut state = EtcdState::open(engine.clone()).expect("open the state");
         replay(&mut state, entries);
         while state.clean_up().expect("sweep") {}
-        if has_segments {
-            engine.reclaim().expect("collect the segments");
-        }
+        engine.reclaim().expect("collect the segments");
     }
 
     async fn log_in(address: &str) -> anyhow::Result<Self> {

@@ -16,7 +16,6 @@ use std::path::{Path, PathBuf};
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use standby_interface::LEVEL_5;
 
 use super::Volume;
 use super::damage::{BLOB_DIR, Files, Part};

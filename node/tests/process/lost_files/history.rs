@@ -64,6 +64,7 @@ pub struct Moment {
     pub logged: usize,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct History {
     entries: Vec<Entry>,
     /// The acknowledged state at each log index.
@@ -73,7 +74,8 @@ pub struct History {
     pub keys: BTreeSet<u64>,
     /// The values of the writes that follow a refused one, at which damage is aimed.
     pub targets: Vec<String>,
-    pub level: u32,
+    /// Whether the records are in segments, as opposed to tables.
+    pub uses_segments: bool,
     /// Whether the engine writes tables although it has little data.
     pub flushes: bool,
     /// Whether the node runs with `--zeo-blob-dir`.
@@ -83,14 +85,14 @@ pub struct History {
 }
 
 impl History {
-    pub fn new(empty: State, level: u32) -> Self {
+    pub fn new(empty: State, uses_segments: bool) -> Self {
         Self {
             entries: vec![Entry::open(Position::new(Epoch(1), Index(1)))],
             states: vec![empty; 2],
             moments: Vec::new(),
             keys: (0..KEYS).collect(),
             targets: Vec::new(),
-            level,
+            uses_segments,
             flushes: false,
             has_blob_dir: false,
             has_memory_limit: false,
@@ -143,6 +145,7 @@ impl History {
 
     pub fn engine_options(&self, hot_keys_from: &'static [u8]) -> FjallOptions {
         let mut options = FjallOptions::with_hot_keys_from(hot_keys_from);
+        options.uses_segments = self.uses_segments;
         options.segment_bytes = FILE_BYTES;
         if self.flushes {
             options.memtable_bytes = FILE_BYTES;
@@ -154,7 +157,6 @@ impl History {
     pub fn write<S: Subject>(&self, dir: &Path) -> anyhow::Result<Vec<Files>> {
         let interface = format!("{:?}", S::INTERFACE).to_lowercase();
         let mut volume = Volume::open_for(dir, "standalone", &interface)?;
-        volume.raise_level(self.level);
         lead_alone(&mut volume)?;
         let options = LogOptions {
             segment_bytes: SEGMENT_MIN_BYTES,

@@ -42,7 +42,7 @@ pub struct Transactions {
 
 impl Transactions {
     pub fn new() -> Self {
-        let history = History::new(State::default(), 1);
+        let history = History::new(State::default(), false);
         Self { history }
     }
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::{assert_fails, contents, one_member, put, restore, start_on, write_mixed};
 use crate::support::{binary, take_over};
 
-/// At the level of version 0.2.0, a forced cutover must ask for a higher one.
+/// A forced cutover once needed level 4, so this also checks that a lower level means 5.
 const FOLLOW: &[&str] = &[
     "--follow",
     "--revisions=keep",
@@ -40,9 +40,8 @@ async fn stuck(mirror: &Mirror, phase: MirrorPhase, reason: &str) -> Result<()> 
 }
 
 /// Forces the cutover, and returns its message.
-async fn force(cluster: &mut LoopbackCluster, mirror: &mut Mirror) -> Result<String> {
+async fn force(mirror: &mut Mirror) -> Result<String> {
     mirror.request(Force, "force").await;
-    cluster.grant_level().await?;
     Ok(mirror.reach(Force, "force").await?.message)
 }
 
@@ -75,7 +74,7 @@ async fn a_forced_cutover_opens_the_copy_of_a_lost_source_and_reuses_no_revision
         )
         .await?;
 
-    let message = force(&mut cluster, &mut mirror).await?;
+    let message = force(&mut mirror).await?;
     assert!(
         message.contains(&format!("up to revision {copied}; any later")),
         "{message}"
@@ -109,7 +108,7 @@ async fn a_forced_cutover_opens_the_copy_of_a_lost_source_and_reuses_no_revision
 #[tokio::test]
 async fn a_cutover_that_was_aborted_without_its_source_can_be_forced() -> Result<()> {
     let (mut etcd, mut source) = one_member().await?;
-    let (mut cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
     put(&mut source, "a", "1").await?;
     mirror.reach(Freeze, "aborted").await?;
     etcd.kill(0).await?;
@@ -117,7 +116,7 @@ async fn a_cutover_that_was_aborted_without_its_source_can_be_forced() -> Result
     mirror
         .wait("the abort", |report| report.phase() == Thawing)
         .await?;
-    force(&mut cluster, &mut mirror).await?;
+    force(&mut mirror).await?;
     let mut target = cluster.client(0).await;
     assert_eq!(value(&mut target, "a").await?, Some(b"1".to_vec()));
     put(&mut target, "a", "2").await.map(drop)
@@ -126,7 +125,7 @@ async fn a_cutover_that_was_aborted_without_its_source_can_be_forced() -> Result
 #[tokio::test]
 async fn a_source_that_went_back_never_changes_the_copy() -> Result<()> {
     let (mut etcd, mut source) = one_member().await?;
-    let (mut cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
+    let (cluster, mut mirror) = follow(&etcd, 1, &[]).await?;
     let copied = put(&mut source, "newest", "1").await?;
     mirror.reach(Freeze, "restored").await?;
     etcd.erase().await?;
@@ -162,7 +161,7 @@ async fn a_source_that_went_back_never_changes_the_copy() -> Result<()> {
     assert!(output.status.success(), "{output:?}");
     let imported = start_on(dir.path(), 1, &[]).await?;
 
-    force(&mut cluster, &mut mirror).await?;
+    force(&mut mirror).await?;
     for mut client in [target, imported.client(0).await] {
         let all = client
             .get("", Some(GetOptions::new().with_all_keys()))

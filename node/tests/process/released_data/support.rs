@@ -23,9 +23,6 @@ pub const STANDALONE: &str = "standalone";
 /// The name of the node that followed another etcd, which only a cluster's node can do.
 pub const FOLLOWER: &str = "node-0";
 
-/// The flag with which etcd keeps its data in tables.
-pub const LEVEL_1: &str = "--format-level=1";
-
 /// A process that is killed with SIGKILL when dropped.
 pub struct Process(Child);
 
@@ -99,7 +96,7 @@ impl Build<'_> {
     }
 }
 
-/// A standalone node. Unless it is at [`LEVEL_1`], it has a feed, and so format level 2 or above.
+/// A standalone node. It has a feed.
 pub struct Node {
     pub process: Process,
     interface: Interface,
@@ -119,7 +116,7 @@ impl Node {
             .args(["--standalone", interface.flag(), "--log-level=warn"])
             .args(["--name", build.node])
             .args(["--client-listen", &address])
-            .args((!flags.contains(&LEVEL_1)).then(|| format!("--feed-listen={feed}")))
+            .arg(format!("--feed-listen={feed}"))
             .args((interface == Interface::Etcd).then_some("--auto-compaction-retention-ms=0"))
             .args(["--log-segment-bytes=4194304", "--data-dir"])
             .arg(data_dir)

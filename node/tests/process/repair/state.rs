@@ -2,6 +2,10 @@
 
 use etcd_client::{Client, ConnectOptions, GetOptions, PutOptions};
 
+use standby_etcd::state::{EtcdState, HOT_KEYS_FROM};
+use standby_interface::StateMachine as _;
+use standby_store::engine::{FjallEngine, FjallOptions};
+use standby_store::log::Log;
 use standby_zeo_protocol::{Oid, Tid};
 
 use super::*;
@@ -19,6 +23,27 @@ fn release_log<W: Workload>(data: &Path, id: &NodeId) -> PathBuf {
     damage_log(data);
     assert_says(&repair(data, id, "").expect("repaired"), "without loss");
     database(&data.join(W::ENGINE_DIR))
+}
+
+/// Applies the rest of the log to the engine `dir` in tables, as versions up to 0.9.0 did. Each entry
+/// gets its own batch in the journal.
+fn apply_to_tables(data: &Path, dir: &Path) {
+    let engine = FjallEngine::open(dir, &FjallOptions::with_hot_keys_from(HOT_KEYS_FROM));
+    let state = EtcdState::open(std::sync::Arc::new(engine.expect("open the engine")));
+    let mut state = state.expect("open the state");
+    let log = standby_store::disk::DirectoryDisk::open(&data.join("log")).expect("open the log");
+    let applied = Log::salvage_on(&log, state.applied(), &mut |entry| {
+        assert_eq!(state.replay(&[entry]).expect("apply"), 1);
+        Ok(())
+    });
+    applied.expect("read the log");
+    state.checkpoint().expect("sync");
+}
+
+/// Replaces the state of a stopped node, whose log is whole, by one in tables.
+fn rebuild_in_tables(data: &Path) {
+    FjallEngine::destroy(&data.join("engine")).expect("remove the state");
+    apply_to_tables(data, &data.join("engine"));
 }
 
 /// Flips a bit in each of the files in `dir` that contain `text`, and returns their number.
@@ -61,7 +86,7 @@ async fn damaged_etcd_segment_loses_only_its_record() {
 }
 
 async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str) {
-    let mut cluster = start_in_layout::<Client>(2, &[SMALL_SEGMENTS], has_tables).await;
+    let mut cluster = start::<Client>(2).await;
     let mut writer = client::<Client>(&cluster, 0).await;
     for key in 0..LARGE_KEYS {
         writer.create(key, large_value(key)).await.expect("written");
@@ -71,6 +96,9 @@ async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str)
     shut_down(&mut cluster, 1);
     cluster.kill(0).expect("the node is running");
     let data = cluster.node(1).data_dir().to_owned();
+    if has_tables {
+        rebuild_in_tables(&data);
+    }
     let database = release_log::<Client>(&data, &id);
     write_to_log_only::<Client>(&mut cluster, &data, LARGE_KEYS..LARGE_KEYS + 2).await;
     // Key 7 has revision 9. A table's value is also in the journal.
@@ -89,12 +117,7 @@ async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str)
             .join("version")
             .exists()
     );
-    assert_eq!(
-        super::database(&data.join("engine"))
-            .join("segments")
-            .exists(),
-        !has_tables
-    );
+    assert!(FjallEngine::has_segments(&data.join("engine")));
     assert_says(&repair(&data, &id, "").expect("run"), "nothing to salvage");
 
     force_promotion(&mut cluster, &id).await;
@@ -120,7 +143,7 @@ async fn damaged_etcd_value_is_the_only_loss(has_tables: bool, values_dir: &str)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_fills_in_for_a_damaged_etcd_record_that_was_applied() {
     for lost in [KEYS + 3, 2 * KEYS - 1] {
-        let (mut cluster, data, id) = only_copy_in::<Client>(false).await;
+        let (mut cluster, data, id) = only_copy::<Client>().await;
         let database = release_log::<Client>(&data, &id);
         serve_alone(&mut cluster, 1).await;
         create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
@@ -136,11 +159,19 @@ async fn log_fills_in_for_a_damaged_etcd_record_that_was_applied() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn log_fills_in_for_a_damaged_etcd_journal() {
     for has_tables in [true, false] {
-        let (mut cluster, data, id) = only_copy_in::<Client>(has_tables).await;
+        let (mut cluster, data, id) = only_copy::<Client>().await;
+        if has_tables {
+            rebuild_in_tables(&data);
+        }
         let database = release_log::<Client>(&data, &id);
-        serve_alone(&mut cluster, 1).await;
-        create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
-        shut_down(&mut cluster, 1);
+        if has_tables {
+            write_to_log_only::<Client>(&mut cluster, &data, KEYS..2 * KEYS).await;
+            apply_to_tables(&data, &data.join("engine"));
+        } else {
+            serve_alone(&mut cluster, 1).await;
+            create_all(&mut client::<Client>(&cluster, 1).await, KEYS..2 * KEYS).await;
+            shut_down(&mut cluster, 1);
+        }
         // With segments, the last checkpoint has the revision.
         let revision = (2 * KEYS + 1).to_be_bytes();
         let text = if has_tables {
@@ -175,13 +206,10 @@ async fn damaged_etcd_manifest_keeps_every_key() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_lease_is_granted_again_and_auth_goes_off_only_by_request() {
     for (lost, stays_on) in [(&b"l\0\0\0\0\0\0\0\x2a"[..], true), (b"authEnabled", false)] {
-        let mut cluster = start_in_layout::<Client>(2, &[SMALL_SEGMENTS], true).await;
-        cluster.raise_level().await.expect("raise the level");
+        let mut cluster = start::<Client>(2).await;
         let mut admin = client::<Client>(&cluster, 0).await;
         let lease = etcd_client::LeaseGrantOptions::new().with_id(42);
         admin.lease_grant(600, Some(lease)).await.expect("granted");
-        // Keeps the writes in separate batches of the journal.
-        catch_up(&cluster, 1).await;
         let leased = Some(PutOptions::new().with_lease(42));
         admin.put("lock", "held", leased).await.expect("written");
         admin.user_add("root", "secret", None).await.expect("added");
@@ -189,13 +217,13 @@ async fn lost_lease_is_granted_again_and_auth_goes_off_only_by_request() {
             .user_grant_role("root", "root")
             .await
             .expect("granted");
-        catch_up(&cluster, 1).await;
         admin.auth_enable().await.expect("enabled");
         catch_up(&cluster, 1).await;
         let id = cluster.id(1).await.expect("an ID");
         shut_down(&mut cluster, 1);
         cluster.kill(0).expect("the node is running");
         let data = cluster.node(1).data_dir().to_owned();
+        rebuild_in_tables(&data);
         assert_eq!(damage_text(&release_log::<Client>(&data, &id), lost), 1);
 
         if stays_on {

@@ -548,10 +548,9 @@ async fn a_tenant_rewinds_only_its_prefix_over_mutual_tls() {
         client_tls: &["mutual"],
         ..ClusterSpec::default()
     };
-    let mut cluster = LoopbackCluster::start_with(binary(), spec)
+    let cluster = LoopbackCluster::start_with(binary(), spec)
         .await
         .expect("start");
-    cluster.raise_level().await.expect("raise the level");
     let mut client = cluster.client(0).await;
     let ((wanted, target), before) = two_states(&mut client, 7).await;
     for name in ["root", "tenant"] {

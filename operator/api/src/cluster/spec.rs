@@ -169,9 +169,7 @@ pub struct StandbyClusterSpec {
     pub deletion_protection: bool,
     /// The persistent volume of each node.
     pub storage: Storage,
-    /// Raises the format level to this, after which older node images cannot open the volumes.
-    /// Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5, unless
-    /// this is lower.
+    /// Raises the format level to this. 1 to 5 all mean 5, which every cluster has.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub format_level: Option<i32>,
@@ -209,7 +207,7 @@ pub struct StandbyClusterSpec {
     /// whatever its settings. {} is recommended, and runs a small pod on every host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay: Option<Relay>,
-    /// Continuous backup to object storage or a PVC. Raises the format level to 2.
+    /// Continuous backup to object storage or a PVC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<Backup>>,
 

@@ -10,8 +10,6 @@ string_enum! {
         Suspended = "Suspended",
         /// `BackedUp`: the cluster is starting, or the first base backup is not complete.
         AwaitingFirstBackup = "AwaitingFirstBackup",
-        /// `BackedUp`: the format level that backups need cannot be raised yet.
-        AwaitingFormatLevel = "AwaitingFormatLevel",
         /// `BackedUp`: the archiver does not run, or does not report.
         ArchiverUnavailable = "ArchiverUnavailable",
         /// `BackedUp`: a committed write has not been archived in time.

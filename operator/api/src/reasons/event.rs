@@ -101,8 +101,6 @@ string_enum! {
         SiteCertificateExpiring = "SiteCertificateExpiring",
         /// The format level was raised, so older images can no longer open the volumes.
         FormatLevelRaised = "FormatLevelRaised",
-        /// A client's call needs a format level that cannot be raised yet.
-        FormatLevelBlocked = "FormatLevelBlocked",
         /// Writes have begun to reach the archive, or reach it again.
         Archiving = "Archiving",
         /// A base backup is complete.
@@ -213,7 +211,6 @@ impl EventReason {
             | Self::SiteCertificateExpiring
             | Self::CertificateExpiring
             | Self::CertificateExpired
-            | Self::FormatLevelBlocked
             | Self::BackupFailing
             | Self::ArchiveGap
             | Self::ArchiveDamaged

@@ -9,8 +9,7 @@ use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason, Phase};
 
 use super::{Inputs, Pass, State};
-use crate::limits::LEVEL_BACKUPS;
-use crate::model::{Deferred, role_in};
+use crate::model::role_in;
 use crate::resources::backup::{self, Task};
 use crate::spec::backup::Archive;
 
@@ -39,24 +38,11 @@ impl Inputs<'_> {
         })
     }
 
-    /// The state of `BackedUp` while the cluster is not ready for an archiver. Nodes would refuse
-    /// it below the format level that gives the log its timestamps.
+    /// The state of `BackedUp` while the cluster is not ready for an archiver.
     pub(super) fn prerequisite(self) -> Option<State> {
-        let has_view = self.observation.view().is_some();
-        if has_view && self.observation.level() >= LEVEL_BACKUPS {
-            return None;
-        }
-        let mut deferred = self.plan.deferred.iter();
-        let raise = deferred.find(|step| step.what.starts_with(Deferred::RAISE_LEVEL));
-        Some(match raise {
-            Some(step) => State::fails(
-                BackupReason::AwaitingFormatLevel,
-                format!("backups need format level {LEVEL_BACKUPS}: {}", step.why),
-            ),
-            None => State::fails(
-                BackupReason::AwaitingFirstBackup,
-                format!("waiting for the cluster: {}", self.plan.why),
-            ),
+        self.observation.view().is_none().then(|| {
+            let message = format!("waiting for the cluster: {}", self.plan.why);
+            State::fails(BackupReason::AwaitingFirstBackup, message)
         })
     }
 

@@ -105,7 +105,7 @@ impl Pass<'_> {
         }
         let phase = self.status.mirror.as_ref().map(|mirror| mirror.phase);
         let activity = match (request.step, phase.unwrap_or_default()) {
-            (CutoverStep::Force, _) => "opening the cluster, which needs format level 4",
+            (CutoverStep::Force, _) => "opening the cluster",
             (CutoverStep::Abort | CutoverStep::Cancel, _) | (_, MirrorPhase::Thawing) => {
                 "making the source writable"
             }

@@ -301,8 +301,3 @@ pub struct Deferred {
     /// Why the step is needed and what it waits for.
     pub why: String,
 }
-
-impl Deferred {
-    /// How `what` begins for the step that raises the format level, which backups may wait for.
-    pub const RAISE_LEVEL: &str = "raise the format level";
-}

@@ -11,10 +11,8 @@ use standby_core::{ClusterId, Micros};
 use super::backup::BootstrapFacts;
 use super::balance::{BalanceFacts, RoleCount};
 use super::relay::RelayFacts;
-use crate::limits;
 use crate::resources::pod::eviction::tolerates_karpenter;
 use crate::resources::{meta, pod};
-use crate::spec::backup::Backups;
 use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
@@ -159,8 +157,6 @@ pub struct DesiredResources {
     pub storage_class_exists: Option<bool>,
     /// The interface that nodes serve and volumes hold.
     pub interface: Interface,
-    /// The format level that the spec's features need.
-    pub level: u32,
     /// `spec.formatLevel`, or zero if that is unset.
     pub format_level: u32,
 }
@@ -331,13 +327,6 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_class: cluster.storage.storage_class_name.clone(),
         storage_class_exists: None,
         interface: cluster.interface,
-        level: if cluster.backups == Backups::default() {
-            limits::LEVEL_FIRST
-        } else if cluster.backups.followed().is_some() {
-            limits::LEVEL_MIRROR
-        } else {
-            limits::LEVEL_BACKUPS
-        },
         format_level: cluster.format_level,
         ..DesiredResources::default()
     };

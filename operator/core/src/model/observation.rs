@@ -170,7 +170,7 @@ pub struct Observation {
     pub recorded: Recorded,
     /// Every approved loss of acknowledged writes, oldest first.
     pub losses: Vec<DataLoss>,
-    /// The highest format level seen beside the recorded view. Zero means the first.
+    /// The highest format level seen beside the recorded view, or zero.
     pub recorded_level: u32,
     /// Every existing node that may take over, by pod name.
     pub nodes: BTreeMap<String, NodeFacts>,
@@ -342,7 +342,7 @@ impl Observation {
         self.last_reports()
             .filter(|report| report.cluster_id == self.cluster.id)
             .map(|report| report.level)
-            .fold(self.recorded_level.max(limits::LEVEL_FIRST), u32::max)
+            .fold(self.recorded_level.max(limits::LEVEL_MIN), u32::max)
     }
 
     /// The node with this pod name, if it may take over.

@@ -96,7 +96,7 @@ pub struct WriteStall {
 /// What a node's build supports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// The highest format level. Zero means the first.
+    /// The highest format level.
     pub level_max: u32,
 }
 
@@ -179,10 +179,8 @@ pub struct NodeReport {
     pub version: String,
     /// What the node's build supports.
     pub capabilities: Capabilities,
-    /// The format level stored on the volume. Zero means the first.
+    /// The format level stored on the volume.
     pub level: u32,
-    /// The format level that a client's call is waiting for. Zero if none is.
-    pub wants_level: u32,
     /// The node lacks old revisions that a fast recovery skipped.
     pub has_holes: bool,
     /// The node's forwarding port serves clients. This stays set while the primary is unreachable.
@@ -207,10 +205,8 @@ pub struct StorageReport {
     pub importing: bool,
     /// The state follows another etcd, so the node refuses clients' writes.
     pub mirroring: bool,
-    /// The node waits for its turn to convert its state to segments.
+    /// A node of 0.9.0 has its etcd state in tables, which a later image converts when it starts.
     pub awaits_conversion: bool,
-    /// The node is converting its state to segments.
-    pub converting: bool,
     /// Why this process's last pack failed, if it did.
     pub pack_failure: Option<String>,
     /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.
@@ -284,7 +280,7 @@ impl NodeReport {
 
     /// Whether the node's build can read and write the formats of `level`.
     pub(crate) fn supports_level(&self, level: u32) -> bool {
-        level <= self.capabilities.level_max.max(limits::LEVEL_FIRST)
+        level <= self.capabilities.level_max.max(limits::LEVEL_MIN)
     }
 
     /// Whether the node refuses to take part in replication, for any reason.

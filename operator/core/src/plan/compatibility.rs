@@ -1,80 +1,30 @@
 //! Version gates: raises the format level, and reports nodes that cannot do what they are asked.
 
-use standby_api::Interface;
 use standby_api::reasons::EventReason;
 use standby_core::View;
 
 use super::planner::Planner;
 use crate::health::compatibility::mismatches;
-use crate::limits::LEVEL_SEGMENTS;
-use crate::model::{Deferred, NodeFacts, NodeReport, Observation, Precondition};
+use crate::model::{NodeFacts, Observation, Precondition};
 use crate::rules::rollout;
 
 impl Planner<'_> {
-    /// Raises the format level to what the spec or a client's call needs. It is recorded with a new
-    /// epoch of the same nodes, so that no node learns of it before it is durable. Older builds
-    /// cannot open the volumes afterward, so it is never raised without need.
+    /// Raises the format level to `spec.formatLevel`. It is recorded with a new epoch of the same nodes,
+    /// so that no node learns of it before it is durable.
     pub(super) fn raise_level(&mut self, view: &View) {
         let observation = self.ctx.observation;
-        let desired = &observation.cluster.desired;
-        let current = observation.level();
-        if self.plan.view_to_record().is_some() {
+        let level = observation.cluster.desired.format_level;
+        if level <= observation.level() || self.plan.view_to_record().is_some() {
             return;
         }
-        // A client's wish matters only if the spec's features do not already need that level.
-        let for_clients = observation
-            .live_reports()
-            .map(|report| report.wants_level)
-            .max()
-            .filter(|level| *level > current.max(desired.level));
-        let mut needed = vec![desired.level, desired.format_level];
-        needed.extend(for_clients);
-        needed.retain(|level| *level > current);
-        // A level that some node lacks must not hold up a lower one. If no needed level is
-        // supported, the one to report as blocked is the client's, or else the lowest.
-        let is_supported = |level: &u32| check_all_support(observation, *level).is_ok();
-        let highest_supported = needed.iter().copied().filter(is_supported).max();
-        let lowest = needed.iter().copied().min();
-        let Some(level) = highest_supported.or(for_clients).or(lowest) else {
-            return;
-        };
-        let is_for_client = for_clients == Some(level);
-        let what = format!("{} to {level}", Deferred::RAISE_LEVEL);
+        let what = format!("raise the format level to {level}");
         if let Err(blocker) = check_all_support(observation, level) {
-            // The call times out, and the deferred step then leaves the status.
-            if is_for_client {
-                let message = format!("a client needs format level {level}; waiting for {blocker}");
-                self.plan.emit(EventReason::FormatLevelBlocked, message);
-            }
             return self.plan.defer(what, format!("waiting for {blocker}"));
         }
         if let Some(next) = self.unchanged_successor(view) {
             self.plan.raised_level = Some(level);
-            let cause = if is_for_client {
-                "a client"
-            } else {
-                "the spec"
-            };
-            let why = format!("{what}: {cause} needs it, and every node supports it");
+            let why = format!("{what}: every node supports it");
             self.record(next, Precondition::View(view.clone()), &why);
-        }
-    }
-
-    /// Starts a new etcd cluster with segments, unless its image predates them or its spec asks for less.
-    pub(super) fn raise_first_level(&mut self) {
-        let observation = self.ctx.observation;
-        let is_ready = |report: &NodeReport| {
-            report.supports_level(LEVEL_SEGMENTS)
-                && !rollout::is_outdated(observation, &report.node.name)
-        };
-        let desired = &observation.cluster.desired;
-        let asks_for_lower_level = (1..LEVEL_SEGMENTS).contains(&desired.format_level);
-        if desired.interface == Interface::Etcd
-            && !asks_for_lower_level
-            && observation.level() < LEVEL_SEGMENTS
-            && observation.live_reports().all(is_ready)
-        {
-            self.plan.raised_level = Some(LEVEL_SEGMENTS);
         }
     }
 

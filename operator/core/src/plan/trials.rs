@@ -4,6 +4,7 @@
 //! no progress therefore alternates between the two, and whichever one works ends the outage.
 
 use standby_core::Micros;
+use standby_core::texts::CANNOT_CONVERT;
 
 use super::output::Plan;
 use super::planner::Planner;
@@ -28,6 +29,13 @@ fn start_timeout_ms(ctx: Context<'_>, facts: &NodeFacts) -> u64 {
     }
 }
 
+/// Whether the pod has exited because it cannot convert its volume, which the old image still opens.
+/// Nothing but a larger volume would help it, so it is rolled back even while writes continue.
+fn cannot_convert(facts: &NodeFacts) -> bool {
+    let says_so = |pod: &PodFacts| pod.container.termination_message.contains(CANNOT_CONVERT);
+    facts.live().is_none() && facts.active_pod().is_some_and(says_so)
+}
+
 impl Planner<'_> {
     /// Reopens the trial if writes wait for a later pod of the update, which is refused or does not work.
     pub(super) fn reopen_failed_trial(&mut self, name: &str, facts: &NodeFacts) {
@@ -38,7 +46,7 @@ impl Planner<'_> {
         });
         if !observation.cluster.desired_for(name).can_reopen_trial
             || observation.cluster.requests.paused
-            || !is_awaited
+            || !(is_awaited || cannot_convert(facts))
             || facts.is_host_down()
         {
             return;
@@ -47,7 +55,7 @@ impl Planner<'_> {
             facts.is_active()
                 && !rollout::is_outdated(observation, name)
                 && !has_joined(observation, name, facts)
-                && self.blocks_writes(name, facts, pod)
+                && (cannot_convert(facts) || self.blocks_writes(name, facts, pod))
         } else {
             // The refusal of another action, such as an expansion, says nothing about the spec.
             let since = self.ctx.tracker.refusals.pod_refused_since(name);
@@ -78,6 +86,9 @@ impl Planner<'_> {
             }
             let why = "it does not run, and there is a newer spec";
             (Revision::Desired, why.to_owned())
+        } else if cannot_convert(facts) && trial::is_under_trial(observation, name, facts) {
+            let why = pod.container.termination_message.clone();
+            (Revision::LastHealthy, why)
         } else if (trial::is_under_trial(observation, name, facts)
             || space::has_unknown_spec(observation, name))
             && self.blocks_writes(name, facts, pod)
@@ -146,14 +157,17 @@ impl Planner<'_> {
         let Some(since) = self.ctx.tracker.blame.suspected_since(name) else {
             return false;
         };
+        let is_running = pod.container.running.is_some() && facts.is_starting(self.ctx.now);
         // After a rollback, the next attempt gets more time, or a slow start could never succeed.
-        let is_starting_again = observation.cluster.desired_for(name).rolled_back
-            && pod.container.running.is_some()
-            && facts.is_starting(self.ctx.now);
-        let timeout_ms = if is_starting_again {
+        let timeout_ms = if is_running && observation.cluster.desired_for(name).rolled_back {
             limits::TRIAL_RETRY_MS
         } else {
             start_timeout_ms(self.ctx, facts)
+        };
+        let tables_bytes = self.ctx.tracker.tables_bytes.get(name);
+        let timeout_ms = match tables_bytes.filter(|_| is_running) {
+            Some(bytes) => timeout_ms + bytes / limits::CONVERSION_MIN_BYTES_PER_MS,
+            None => timeout_ms,
         };
         let tolerated = tolerated_outage(observation, name, facts);
         self.plan.wait_for(self.ctx.now.since(since), tolerated)

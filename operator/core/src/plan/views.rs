@@ -258,7 +258,6 @@ impl<'a> Planner<'a> {
             EventReason::FirstView,
             format!("{} becomes primary", primary.name),
         );
-        self.raise_first_level();
         self.record(next, Precondition::NoView, &situation.why);
     }
 

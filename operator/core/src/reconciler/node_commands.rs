@@ -6,8 +6,7 @@ use standby_core::{Epoch, NodeId, View};
 
 use super::feed::{self, FeedConfig};
 use super::round::Round;
-use crate::limits::LEVEL_FIRST;
-use crate::model::{Action, Observation};
+use crate::model::Action;
 use crate::resources::view::loss_summary;
 use crate::rules::damage;
 use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay, relays_with_fallback};
@@ -23,10 +22,8 @@ pub struct NodeCommands {
     pub await_nodes: BTreeSet<NodeId>,
     /// The previous primary is proven to have stopped serving (V5).
     pub previous_stopped: bool,
-    /// The recorded format level, unless it is still the first.
-    pub level: Option<u32>,
-    /// The node that may start to convert its state to segments.
-    pub may_convert: Option<String>,
+    /// The cluster's format level.
+    pub level: u32,
     /// The name and IP address of every candidate, or node of a replica cluster, that has one.
     pub peers: Vec<(String, String)>,
     /// Each node's part in the feed. A node that is not listed closes its feed port.
@@ -84,8 +81,7 @@ impl NodeCommands {
             view,
             await_nodes,
             previous_stopped,
-            level: Some(observation.level()).filter(|level| *level > LEVEL_FIRST),
-            may_convert: next_to_convert(observation),
+            level: observation.level(),
             peers,
             step_down,
         })
@@ -107,25 +103,6 @@ impl NodeCommands {
             step_down: step_down.map(|(_, epoch)| *epoch),
         }
     }
-}
-
-/// The node that may start to convert its state to segments. Nodes convert one at a time, and the
-/// primary goes last, because a conversion competes with its writes.
-fn next_to_convert(observation: &Observation) -> Option<String> {
-    let reports = || {
-        observation
-            .all_nodes()
-            .filter_map(|(_, facts)| facts.live())
-            // A node with a full disk cannot convert, and its report may still claim that it does.
-            .filter(|report| !report.disk_full)
-    };
-    if reports().any(|report| report.storage.converting) {
-        return None;
-    }
-    let primary = observation.view().map(|view| &view.primary);
-    let waiting = reports().filter(|report| report.storage.awaits_conversion);
-    let next = waiting.min_by_key(|report| primary == Some(&report.node))?;
-    Some(next.node.name.clone())
 }
 
 /// The current commands for one node. They are sent when they change, at the start of a session, and periodically.

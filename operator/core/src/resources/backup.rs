@@ -22,7 +22,7 @@ use standby_api::{names, site};
 use self::command::Command;
 use super::meta::LABEL_COMPONENT;
 use super::{limits, meta, network_policy, pod, pvc, secret};
-use crate::limits::LEVEL_BACKUPS;
+use crate::limits::LEVEL_MIN;
 use crate::spec::backup::Archive;
 use crate::spec::last_healthy::Revision;
 use crate::spec::validate::ValidatedCluster;
@@ -283,9 +283,8 @@ fn fill_first_node(
     // The pod may run again, and must then leave the data alone.
     command.switch("if-empty", true);
     command.data(command::claim(first_node(cluster)));
-    if cluster.format_level > 0 {
-        let level = cluster.format_level.max(LEVEL_BACKUPS);
-        command.variable("STANDBY_FORMAT_LEVEL", level);
+    if cluster.format_level > LEVEL_MIN {
+        command.variable("STANDBY_FORMAT_LEVEL", cluster.format_level);
     }
     let spec = pod_spec(cluster, command, "OnFailure");
     objects(cluster, Task::Restore, store, spec, Some(pvc_uid))

@@ -68,14 +68,13 @@ pub fn set_losses(object: &mut StandbyView, losses: &[DataLoss]) {
     annotations.insert(names::ANNOTATION_LOSSES.to_owned(), text);
 }
 
-/// Reads the format level from the view's annotation. A malformed one counts as absent rather than
+/// Reads the format level from the view's annotation, or zero. A malformed one counts as absent rather than
 /// block a failover, since nodes report the level that they have stored.
 #[must_use]
 pub fn level(object: &StandbyView) -> u32 {
     let annotations = object.metadata.annotations.as_ref();
     let text = annotations.and_then(|annotations| annotations.get(names::ANNOTATION_LEVEL));
-    text.and_then(|text| text.parse().ok())
-        .unwrap_or(limits::LEVEL_FIRST)
+    text.and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// Raises the format level in the view's annotation to at least `at_least`.

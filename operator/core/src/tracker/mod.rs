@@ -97,6 +97,8 @@ pub struct Tracker {
     pub(crate) catching_up: BTreeMap<String, Contact>,
     /// The node that a rolling update is waiting for.
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
+    /// The size of each etcd state that its node last reported to be in tables. An entry outlives the pod.
+    pub(crate) tables_bytes: BTreeMap<String, u64>,
     /// Since when each PVC has been `Lost`, by its UID.
     pub(crate) lost_pvcs: BTreeMap<String, Micros>,
     /// The nodes that have long been pending for the spread, each with the UID of that pod. Their next
@@ -129,6 +131,7 @@ impl Tracker {
             .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);
         self.observe_lost_pvcs(observation, now);
+        self.observe_tables(observation);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {
@@ -228,6 +231,16 @@ impl Tracker {
             .filter(|pvc| pvc.lost)
             .map(|pvc| (pvc.uid.clone(), since(&pvc.uid)))
             .collect();
+    }
+
+    fn observe_tables(&mut self, observation: &Observation) {
+        self.tables_bytes
+            .retain(|name, _| observation.wanted(name) && observation.live_by_name(name).is_none());
+        let reports = observation.live_reports();
+        let with_tables = reports.filter(|report| report.storage.awaits_conversion);
+        self.tables_bytes.extend(
+            with_tables.map(|report| (report.node.name.clone(), report.storage.data_bytes)),
+        );
     }
 
     /// The scheduler counts hosts that are full or cannot provide a volume, so a pod could wait for one

@@ -11,7 +11,7 @@ use standby_operator_core::model::{ArchivedBase, ArchivedRange};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::status::differs;
 
-use super::{World, store, time};
+use super::{World, time};
 use crate::support::{ObservationExt, healthy_view};
 
 #[test]
@@ -24,19 +24,7 @@ fn cluster_without_backups_gets_nothing_and_refuses_a_request() {
         standby_operator_core::backup::BackupPlan::default()
     );
     assert_eq!(world.condition("BackedUp"), "");
-    assert_eq!(world.observation.cluster.desired.level, 1);
     assert_eq!(world.status.orders[0].outcome, OrderOutcome::Refused);
-}
-
-#[test]
-fn archiver_waits_for_the_format_level_and_the_condition_names_the_old_node() {
-    let mut world = World::new(json!({"backup": {"store": store()}}), Some(healthy_view()));
-    world.observation.recorded_level = 1;
-    world.observation.report_of(3).capabilities.level_max = 1;
-    world.pass();
-    assert!(!world.has_pod(Task::Archive));
-    world.assert_condition("BackedUp", "False AwaitingFormatLevel");
-    assert!(world.condition("BackedUp").contains("db-3, whose image"));
 }
 
 #[test]

@@ -24,7 +24,6 @@ fn spec(follow: bool) -> Value {
 impl World {
     fn following() -> Self {
         let mut world = Self::new(spec(true), Some(healthy_view()));
-        world.observation.recorded_level = 3;
         world.set_mirroring(true);
         world.assert_condition("Restored", "False MirrorUnavailable");
         world.reach(MirrorPhase::Following);
@@ -34,7 +33,7 @@ impl World {
     fn set_mirroring(&mut self, mirroring: bool) {
         for serial in 1..=3 {
             let report = self.observation.report_of(serial);
-            (report.capabilities.level_max, report.storage.mirroring) = (3, mirroring);
+            report.storage.mirroring = mirroring;
         }
         self.pass();
     }
@@ -106,7 +105,6 @@ fn first_copy_completes_the_restore_only_without_follow() {
         let cluster = world.reconciler.spec().cluster().unwrap();
         let policy = json!(network_policy(cluster)).to_string();
         assert_eq!(policy.contains(r#"component":"backup""#), follow);
-        assert_eq!(world.observation.cluster.desired.level == 3, follow);
 
         world.pod(Task::Restore).exit = Some(Exit::parse(137, "OOMKilled", ""));
         world.pass();

@@ -72,9 +72,7 @@ struct World {
 
 impl World {
     fn new(spec: Value, view: Option<View>) -> Self {
-        let mut observation = observed(view);
-        observation.recorded_level = 2;
-        (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 2);
+        let observation = observed(view);
         Self {
             resource: resource(spec),
             reconciler: Reconciler::default(),
@@ -128,7 +126,6 @@ impl World {
         let desired = cluster_facts(reconciler.spec().cluster().expect("a spec"), &self.resource);
         let cluster = &mut self.observation.cluster;
         (cluster.requests, cluster.bootstrap) = (desired.requests, desired.bootstrap);
-        cluster.desired.level = desired.desired.level;
         if let Some(bootstrap) = &mut cluster.bootstrap {
             bootstrap.restored_pvc = self.facts.restored_pvc();
         }

@@ -58,7 +58,7 @@ impl World {
         self.observation.nodes = observed(None).nodes;
         for serial in 1..=3 {
             let report = self.observation.report_of(serial);
-            (report.last, report.capabilities.level_max) = (Position::START, 2);
+            report.last = Position::START;
         }
     }
 
@@ -71,8 +71,6 @@ impl World {
         let is_new = self.observation.node_of(1).pvc_created_for_cluster;
         self.observation = observed(Some(healthy_view()));
         self.observation.node_of(1).pvc_created_for_cluster = is_new;
-        self.observation.recorded_level = 2;
-        (1..=3).for_each(|serial| self.observation.report_of(serial).capabilities.level_max = 2);
         self.pass();
         self.pass();
         assert!(!self.has_pod(Task::Restore));

@@ -307,18 +307,12 @@ fn invalid_spec_still_forbids_an_empty_start() {
 }
 
 #[test]
-fn restore_gets_the_format_level_of_the_spec() {
+fn restore_gets_no_format_level_that_would_make_0_9_0_write_tables() {
     let bootstrap = json!({"restore": {"store": store()}});
-    for (level, expected) in [(None, None), (Some(1), Some("2")), (Some(3), Some("3"))] {
-        let cluster = validated(json!({"bootstrap": bootstrap, "formatLevel": level}));
-        let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
-        let objects = backup::restore(&cluster, bootstrap, "pvc-1").expect("a source");
-        let spec = objects.pod.spec.expect("a spec");
-        let mut env = spec.containers[0].env.iter().flatten();
-        let variable = env.find(|variable| variable.name == "STANDBY_FORMAT_LEVEL");
-        assert_eq!(
-            variable.and_then(|variable| variable.value.as_deref()),
-            expected
-        );
-    }
+    let cluster = validated(json!({"bootstrap": bootstrap, "formatLevel": 1}));
+    let bootstrap = cluster.backups.bootstrap.as_ref().expect("a bootstrap");
+    let objects = backup::restore(&cluster, bootstrap, "pvc-1").expect("a source");
+    let spec = objects.pod.spec.expect("a spec");
+    let mut env = spec.containers[0].env.iter().flatten();
+    assert!(env.all(|variable| variable.name != "STANDBY_FORMAT_LEVEL"));
 }

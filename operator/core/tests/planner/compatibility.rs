@@ -1,7 +1,7 @@
 //! Version gates: images and volumes that do not suit the cluster, and the format level.
 
 use standby_api::names;
-use standby_api::reasons::{EventReason, Phase};
+use standby_api::reasons::EventReason;
 use standby_core::OTHER_INTERFACE_MESSAGE;
 use standby_operator_core::model::{Action, Observation};
 use standby_operator_core::plan::Plan;
@@ -70,18 +70,18 @@ fn refused_command_raises_an_event() {
     assert!(emits(&planned(&observation), EventReason::CommandRefused));
 }
 
-/// The spec needs level 2, and every node supports level 3.
-fn needing_level_two() -> Observation {
+/// The spec asks for level 6, and every node supports level 7.
+fn needing_level_six() -> Observation {
     let mut observation = observed(Some(healthy_view()));
-    observation.cluster.desired.level = 2;
-    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 3);
+    observation.cluster.desired.format_level = 6;
+    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 7);
     observation
 }
 
 #[test]
 fn level_is_raised_to_what_the_spec_needs_in_a_view_of_the_same_nodes() {
-    let plan = steady_plan(&needing_level_two());
-    assert_eq!(plan.raised_level, Some(2));
+    let plan = steady_plan(&needing_level_six());
+    assert_eq!(plan.raised_level, Some(6));
     let (next, _) = plan.view_to_record().expect("a view");
     assert_eq!(next, &healthy_view().with_synchronous([id(2)].into()));
 }
@@ -89,14 +89,17 @@ fn level_is_raised_to_what_the_spec_needs_in_a_view_of_the_same_nodes() {
 #[test]
 fn level_is_not_raised_without_need_or_without_every_node() {
     let cases: [(Change, Option<&str>); 7] = [
-        (|observation| observation.cluster.desired.level = 1, None),
-        (|observation| observation.recorded_level = 2, None),
+        (
+            |observation| observation.cluster.desired.format_level = 1,
+            None,
+        ),
+        (|observation| observation.recorded_level = 6, None),
         (
             |observation| observation.annotate(names::ANNOTATION_PAUSED, "true"),
             None,
         ),
         (
-            |observation| observation.report_of(3).capabilities.level_max = 0,
+            |observation| observation.report_of(3).capabilities.level_max = 5,
             Some("db-3, whose image"),
         ),
         (
@@ -113,7 +116,7 @@ fn level_is_not_raised_without_need_or_without_every_node() {
         ),
     ];
     for (change, blocker) in cases {
-        let mut observation = needing_level_two();
+        let mut observation = needing_level_six();
         change(&mut observation);
         let plan = steady_plan(&observation);
         assert!(plan.view_to_record().is_none(), "{plan}");
@@ -132,43 +135,10 @@ fn level_is_not_raised_without_need_or_without_every_node() {
 }
 
 #[test]
-fn level_is_raised_for_a_client_or_an_event_says_why_not() {
-    let mut observation = needing_level_two();
-    observation.cluster.desired.level = 1;
-    observation.report_of(1).wants_level = 2;
-    assert_eq!(steady_plan(&observation).raised_level, Some(2));
-    observation.report_of(3).capabilities.level_max = 1;
-    let plan = steady_plan(&observation);
-    assert_eq!(plan.raised_level, None);
-    assert!(emits(&plan, EventReason::FormatLevelBlocked), "{plan}");
-}
-
-#[test]
-fn blocked_format_level_holds_up_neither_backups_nor_clients() {
-    let mut observation = needing_level_two();
-    observation.cluster.desired.format_level = 5;
-    assert_eq!(steady_plan(&observation).raised_level, Some(2));
-    observation.recorded_level = 2;
-    let plan = steady_plan(&observation);
-    assert!(
-        plan.deferred
-            .iter()
-            .any(|step| step.what.contains("level to 5"))
-    );
-    observation.report_of(1).wants_level = 3;
-    assert_eq!(steady_plan(&observation).raised_level, Some(3));
-    observation.report_of(1).wants_level = 4;
-    let plan = steady_plan(&observation);
-    assert!(emits(&plan, EventReason::FormatLevelBlocked), "{plan}");
-    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 5);
-    assert_eq!(steady_plan(&observation).raised_level, Some(5));
-}
-
-#[test]
 fn node_below_the_recorded_level_is_reported() {
-    let mut observation = needing_level_two();
-    observation.recorded_level = 2;
-    observation.report_of(3).capabilities.level_max = 1;
+    let mut observation = needing_level_six();
+    observation.recorded_level = 6;
+    observation.report_of(3).capabilities.level_max = 5;
     assert!(emits(&planned(&observation), EventReason::UnsupportedImage));
 }
 
@@ -193,22 +163,4 @@ fn an_upgrade_keeps_a_volume_whose_class_differs_from_an_unchanged_spec() {
             (is_from_earlier_release, !is_from_earlier_release)
         );
     }
-}
-
-#[test]
-fn new_etcd_cluster_starts_with_segments_if_every_node_supports_them() {
-    let first_level = |mut observation: Observation, levels: [u32; 3]| {
-        for (serial, level) in (1..).zip(levels) {
-            observation.report_of(serial).capabilities.level_max = level;
-        }
-        let plan = planned(&observation);
-        assert_eq!(plan.phase, Phase::FirstView);
-        plan.raised_level
-    };
-    assert_eq!(first_level(observed(None), [5, 5, 5]), Some(5));
-    assert_eq!(first_level(observed(None), [5, 5, 3]), None);
-    assert_eq!(first_level(observed_zeo(None), [5, 5, 5]), None);
-    let mut lower = observed(None);
-    lower.cluster.desired.format_level = 3;
-    assert_eq!(first_level(lower, [5, 5, 5]), None);
 }

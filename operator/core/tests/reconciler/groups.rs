@@ -97,20 +97,3 @@ fn group_whose_names_another_cluster_has_is_not_built() {
     driver.load(&resource("c0ffee", &spec), None);
     assert_eq!(driver.operator.reconciler.spec().error(), None);
 }
-
-#[test]
-fn nodes_convert_one_at_a_time_and_the_primary_last() {
-    let mut world = observed_with_group();
-    assert_eq!(commands(world.clone()).may_convert, None);
-    world.report_of(1).storage.awaits_conversion = true;
-    world.member_report(1).storage.awaits_conversion = true;
-    assert_eq!(commands(world.clone()).may_convert.unwrap(), "db-eu-1");
-    let member = &mut world.member_report(1).storage;
-    (member.awaits_conversion, member.converting) = (false, true);
-    assert_eq!(commands(world.clone()).may_convert, None);
-    let mut full = world.clone();
-    full.member_report(1).disk_full = true;
-    assert_eq!(commands(full).may_convert.unwrap(), "db-1");
-    world.member_report(1).storage.converting = false;
-    assert_eq!(commands(world).may_convert.unwrap(), "db-1");
-}

@@ -40,8 +40,6 @@ fn with_relay(relay: &serde_json::Value) -> Driver {
     let facts = cluster_facts(cluster, &object);
     let world = &mut driver.world;
     (world.cluster.groups, world.cluster.relay) = (facts.groups, facts.relay);
-    world.recorded_level = 2;
-    (1..=3).for_each(|serial| world.report_of(serial).capabilities.level_max = 2);
     driver
 }
 

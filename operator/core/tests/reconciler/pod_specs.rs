@@ -31,7 +31,6 @@ fn first_pass(
     driver.load(resource, None);
     let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
     driver.world.cluster.desired = cluster_facts(cluster, resource).desired;
-    driver.world.cluster.desired.level = 0;
     for serial in 1..=3 {
         let pod = driver.world.pod_of(serial);
         (pod.built_from, pod.image) = (Some(hash.into()), Some(image.into()));

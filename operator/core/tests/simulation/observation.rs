@@ -245,7 +245,7 @@ impl Sim {
                 scrub: Some(disk.scrub.clone()),
                 ..StorageReport::default()
             },
-            capabilities: Capabilities { level_max: 2 },
+            capabilities: Capabilities { level_max: 5 },
             feed: process.feed.clone(),
             node: node.clone(),
             ..fixtures::report(1, view)

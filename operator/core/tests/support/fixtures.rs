@@ -125,7 +125,6 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,
-        wants_level: 0,
         has_holes: false,
         forwards: false,
         refused_command: None,

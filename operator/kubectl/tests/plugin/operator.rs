@@ -246,7 +246,6 @@ impl Operator {
             received_bytes: 0,
             capabilities: Capabilities::default(),
             level: 0,
-            wants_level: 0,
             has_holes: false,
             forwards: false,
             refused_command: None,

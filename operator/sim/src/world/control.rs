@@ -201,7 +201,6 @@ impl<W: Workload> World<W> {
             received_bytes: 0,
             capabilities: Capabilities::default(),
             level: 0,
-            wants_level: 0,
             has_holes: process.state.has_holes(),
             forwards: false,
             refused_command: None,

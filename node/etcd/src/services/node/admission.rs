@@ -41,7 +41,7 @@ impl<R: Replication<Outcome>> Node<R> {
     /// Whether `cost_bytes` more would exceed the quota on disk.
     pub fn exceeds_quota(&self, cost_bytes: u64) -> bool {
         let quota = self.quota_bytes();
-        quota.is_some_and(|quota| self.view().counted_bytes() + cost_bytes >= quota)
+        quota.is_some_and(|quota| self.view().retained_bytes() + cost_bytes >= quota)
     }
 
     /// Reserves memory for a write, waits for its tenant's earlier writes, and checks the quotas. Hold the

@@ -302,7 +302,7 @@ async fn ignore_value_put_counts_the_current_value_against_limits() {
     );
     fixture
         .node
-        .set_quota(fixture.node.view().counted_bytes() + 10_000);
+        .set_quota(fixture.node.view().retained_bytes() + 10_000);
     assert_eq!(
         rejection(fixture.put(keep("a")).await).0,
         Code::ResourceExhausted

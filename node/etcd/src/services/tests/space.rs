@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use standby_store::engine::{Engine as _, FjallEngine, FjallOptions};
+use standby_store::engine::{FjallEngine, FjallOptions};
 use tempfile::TempDir;
 
 use super::*;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmRequest, DefragmentRequest};
-use crate::state::HOT_KEYS_FROM;
+use crate::state::engine_options;
 
 /// The smallest quota allowed for a cluster.
 const QUOTA_BYTES: u64 = 16 << 20;
@@ -19,16 +19,13 @@ const VALUE_BYTES: usize = 100 << 10;
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A node whose quota is filled by the history of one key.
-async fn full(has_segments: bool) -> (TempDir, Fixture) {
+async fn full() -> (TempDir, Fixture) {
     let dir = tempfile::tempdir().unwrap();
     let options = FjallOptions {
         memtable_bytes: 1 << 20,
-        ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
+        ..engine_options()
     };
     let engine = FjallEngine::open(&dir.path().join("engine"), &options).unwrap();
-    if has_segments {
-        engine.convert().unwrap();
-    }
     let fixture = Fixture::on(Machine::on(Arc::new(engine)), Some(QUOTA_BYTES));
     let value = "x".repeat(VALUE_BYTES);
     for _ in 0..1_000 {
@@ -60,73 +57,49 @@ async fn await_space(fixture: &Fixture) {
 
 #[tokio::test]
 async fn compaction_clears_nospace_automatically() {
-    for has_segments in [false, true] {
-        let (_dir, fixture) = full(has_segments).await;
-        compact(&fixture, true).await;
-        await_space(&fixture).await;
-    }
+    let (_dir, fixture) = full().await;
+    compact(&fixture, true).await;
+    await_space(&fixture).await;
 }
 
 #[tokio::test]
 async fn etcd_nospace_recovery_procedure_works() {
-    for has_segments in [false, true] {
-        let (_dir, fixture) = full(has_segments).await;
-        compact(&fixture, false).await;
-        let maintenance = MaintenanceService::new(fixture.node.clone());
-        maintenance
-            .defragment(Request::new(DefragmentRequest {}))
-            .await
-            .unwrap();
-        let disarm = AlarmRequest {
-            action: AlarmAction::Deactivate.into(),
-            ..AlarmRequest::default()
-        };
-        maintenance.alarm(Request::new(disarm)).await.unwrap();
-        let value = "x".repeat(VALUE_BYTES);
-        fixture.put(put("b", &value)).await.unwrap();
-        let status = maintenance.status(Request::new(StatusRequest {}));
-        let size = status.await.unwrap().into_inner().db_size;
-        assert!(size < 1 << 20, "{size} bytes for two keys");
-    }
-}
-
-#[tokio::test]
-async fn pending_reclaim_runs_after_a_restart() {
-    let (_dir, fixture) = full(false).await;
-    let engine = Arc::clone(&fixture.replication.machine.lock().engine);
-    // Without a quota nothing is merged, as if the process had exited first.
-    let before = Fixture::on(Machine::on(Arc::clone(&engine)), None);
-    compact(&before, true).await;
-    assert!(!before.node.view().is_sweeping());
-    let quota = engine.disk_bytes() - (1 << 20);
-    let after = Fixture::on(Machine::on(engine), Some(quota));
-    assert!(!after.node.is_out_of_space());
-    let start = Instant::now();
-    while after.node.view().disk_bytes() > 1 << 20 {
-        assert!(start.elapsed() < LIMIT, "no space was reclaimed");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let (_dir, fixture) = full().await;
+    compact(&fixture, false).await;
+    let maintenance = MaintenanceService::new(fixture.node.clone());
+    maintenance
+        .defragment(Request::new(DefragmentRequest {}))
+        .await
+        .unwrap();
+    let disarm = AlarmRequest {
+        action: AlarmAction::Deactivate.into(),
+        ..AlarmRequest::default()
+    };
+    maintenance.alarm(Request::new(disarm)).await.unwrap();
+    let value = "x".repeat(VALUE_BYTES);
+    fixture.put(put("b", &value)).await.unwrap();
+    let status = maintenance.status(Request::new(StatusRequest {}));
+    let size = status.await.unwrap().into_inner().db_size;
+    assert!(size < 1 << 20, "{size} bytes for two keys");
 }
 
 #[tokio::test]
 async fn compacted_data_does_not_count_toward_the_quota() {
-    for has_segments in [false, true] {
-        let (_dir, fixture) = full(has_segments).await;
-        let value = "x".repeat(VALUE_BYTES);
-        // Each round leaves two thirds of the quota for the next one, without time for a merge.
-        for _ in 0..4 {
-            compact(&fixture, true).await;
-            for _ in 0..QUOTA_BYTES * 2 / 3 / VALUE_BYTES as u64 {
-                fixture.put(put("a", &value)).await.unwrap();
-            }
-        }
+    let (_dir, fixture) = full().await;
+    let value = "x".repeat(VALUE_BYTES);
+    // Each round leaves two thirds of the quota for the next one, without time for a collection.
+    for _ in 0..4 {
         compact(&fixture, true).await;
-        let maintenance = MaintenanceService::new(fixture.node.clone());
-        let status = maintenance.status(Request::new(StatusRequest {})).await;
-        let in_use = usize::try_from(status.unwrap().into_inner().db_size_in_use).unwrap();
-        assert!(
-            (VALUE_BYTES..VALUE_BYTES + 100).contains(&in_use),
-            "{in_use}"
-        );
+        for _ in 0..QUOTA_BYTES * 2 / 3 / VALUE_BYTES as u64 {
+            fixture.put(put("a", &value)).await.unwrap();
+        }
     }
+    compact(&fixture, true).await;
+    let maintenance = MaintenanceService::new(fixture.node.clone());
+    let status = maintenance.status(Request::new(StatusRequest {})).await;
+    let in_use = usize::try_from(status.unwrap().into_inner().db_size_in_use).unwrap();
+    assert!(
+        (VALUE_BYTES..VALUE_BYTES + 100).contains(&in_use),
+        "{in_use}"
+    );
 }

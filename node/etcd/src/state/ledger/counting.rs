@@ -49,10 +49,10 @@ impl Region {
         memory_bytes: u64,
     ) -> Result<(), EngineError> {
         let (history, newest) = revs.split_at(revs.len().saturating_sub(1));
-        let history_bytes = disk_bytes(core, engine, key, history)?;
+        let history_bytes = disk_bytes(engine, key, history)?;
         self.inherited_bytes += history_bytes.unsigned_abs();
         self.stored += Stored {
-            disk_bytes: history_bytes + disk_bytes(core, engine, key, newest)?,
+            disk_bytes: history_bytes + disk_bytes(engine, key, newest)?,
             memory_bytes: (memory_bytes + core.leases.memory_of_key(key)).cast_signed(),
         };
         Ok(())
@@ -61,7 +61,6 @@ impl Region {
 
 /// What the versions `revs` of `key` count. Their records must be in the engine. This reads none of them.
 pub(in crate::state) fn disk_bytes(
-    core: &Core,
     engine: &dyn Engine,
     key: &[u8],
     revs: &[Rev],
@@ -69,12 +68,8 @@ pub(in crate::state) fn disk_bytes(
     // A tombstone's record has only the key with its tag and length, so every put's is larger.
     let tombstone_bytes = record_cost(1 + prost::length_delimiter_len(key.len()) + key.len());
     let size = |rev: &Rev| {
-        let bytes = match &core.sizes {
-            Some(sizes) => sizes.of(*rev).cast_signed(),
-            None => engine
-                .value_bytes(&records::lookup_key(*rev))?
-                .map_or(0, record_cost),
-        };
+        let stored = engine.value_bytes(&records::lookup_key(*rev))?;
+        let bytes = stored.map_or(0, record_cost);
         Ok(if bytes > tombstone_bytes { bytes } else { 0 })
     };
     revs.iter().map(size).sum()

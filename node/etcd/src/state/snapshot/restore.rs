@@ -56,11 +56,6 @@ impl Restore {
         cursor.encode_to_vec().into()
     }
 
-    /// Whether a part of a snapshot has been received.
-    pub const fn is_unfinished(&self) -> bool {
-        self.cursor.is_some() || self.attempt.is_some()
-    }
-
     /// Ends the current attempt, and keeps what can be resumed from.
     pub fn suspend(&mut self, engine: &dyn Engine) {
         self.attempt = None;
@@ -201,12 +196,8 @@ impl Restore {
         engine.write_resync(batch).map_err(storage)
     }
 
-    /// Durably replaces the old state with the restored one. Returns whether it was resumed.
-    pub fn finish(
-        &mut self,
-        engine: &dyn Engine,
-        position: Position,
-    ) -> Result<bool, MachineError> {
+    /// Durably replaces the old state with the restored one.
+    pub fn finish(&mut self, engine: &dyn Engine, position: Position) -> Result<(), MachineError> {
         let attempt = match self.attempt.take() {
             Some(attempt) => attempt,
             None => self.begin(engine, None)?,
@@ -219,8 +210,7 @@ impl Restore {
         let format = records::encode_number(records::FORMAT);
         batch.put(records::META_FORMAT, format);
         self.write(engine, batch)?;
-        engine.finish_resync().map_err(storage)?;
-        Ok(attempt.resumes)
+        engine.finish_resync().map_err(storage)
     }
 }
 

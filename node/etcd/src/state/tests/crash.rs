@@ -76,6 +76,10 @@ impl Engine for CrashingEngine {
         self.inner.disk_bytes()
     }
 
+    fn retained_bytes(&self) -> u64 {
+        self.inner.retained_bytes()
+    }
+
     fn free_bytes(&self) -> u64 {
         self.inner.free_bytes()
     }

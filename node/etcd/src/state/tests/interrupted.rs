@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use standby_store::engine::{
@@ -34,7 +34,6 @@ struct HookedEngine {
     before_write: Mutex<Option<Hook>>,
     after_resync: Mutex<Option<Hook>>,
     disk_full: AtomicBool,
-    backlogged: AtomicBool,
     /// The contents after each write.
     versions: Mutex<Vec<Arc<Content>>>,
 }
@@ -75,10 +74,6 @@ impl Engine for HookedEngine {
         self.engine.persist()
     }
 
-    fn is_backlogged(&self) -> bool {
-        self.backlogged.load(Ordering::Relaxed)
-    }
-
     fn snapshot(&self) -> Box<dyn EngineSnapshot> {
         self.engine.snapshot()
     }
@@ -99,6 +94,10 @@ impl Engine for HookedEngine {
 
     fn disk_bytes(&self) -> u64 {
         self.engine.disk_bytes()
+    }
+
+    fn retained_bytes(&self) -> u64 {
+        self.engine.retained_bytes()
     }
 
     fn free_bytes(&self) -> u64 {
@@ -435,7 +434,7 @@ fn previous_values_of_a_large_state_are_fetched_before_the_index_is_locked() {
 }
 
 #[test]
-fn a_sweep_waits_for_a_backlog_and_then_finishes_without_entries() {
+fn a_sweep_waits_for_a_listing_and_then_finishes_without_entries() {
     let (mut m, engine) = written();
     let records = || {
         engine
@@ -443,14 +442,14 @@ fn a_sweep_waits_for_a_backlog_and_then_finishes_without_entries() {
             .count()
     };
     m.put(put("a", "3")).unwrap();
-    engine.backlogged.store(true, Ordering::Relaxed);
+    let listing = m.state.shared.pins.add(3, Instant::now());
     m.compact(4).unwrap();
     m.put(put("c", "4")).unwrap();
     assert!(!m.state.clean_up().unwrap());
     assert_eq!(records(), 4);
     let before = (m.state.applied(), m.state.digest().unwrap());
 
-    engine.backlogged.store(false, Ordering::Relaxed);
+    m.state.shared.pins.remove(listing);
     assert!(m.state.clean_up().unwrap());
     assert!(!m.state.clean_up().unwrap());
     assert_eq!(records(), 3);
@@ -464,7 +463,8 @@ fn a_sweep_does_not_wait_while_the_keys_outgrow_their_memory() {
     let (mut m, engine) = written();
     let memory = Memory::new(Some(128 << 20));
     m.state = EtcdState::open_within(engine.clone(), memory.clone()).unwrap();
-    engine.backlogged.store(true, Ordering::Relaxed);
+    let (shared, now) = (&m.state.shared, Instant::now());
+    shared.pins.add(2, now + Duration::from_hours(1));
     let grow = |m: &mut Machine| {
         let key = format!("{}{}", m.revision(), "k".repeat(1 << 20));
         m.put(put(&key, "")).unwrap();

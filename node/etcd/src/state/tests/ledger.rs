@@ -92,9 +92,7 @@ fn the_counters_equal_a_recount() {
                     machine.state.count_tenants().unwrap();
                 }
                 1 => machine = resync(&machine),
-                // As after the conversion to segments, the sizes then come from the engine.
-                2 => machine.state.shared.core.write().sizes = None,
-                3..20 => drop(machine.state.clean_up().unwrap()),
+                2..20 => drop(machine.state.clean_up().unwrap()),
                 _ => {
                     let entries = [0, 1, 2]
                         .map(|ahead| machine.entry(ahead, random_command(&machine, &mut random)));

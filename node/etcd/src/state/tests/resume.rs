@@ -104,7 +104,6 @@ fn restarted_receiver_resumes_and_keeps_its_old_state_until_then() {
     let open = || {
         let options = crate::state::engine_options();
         let engine = FjallEngine::open(dir.path(), &options).unwrap();
-        engine.use_segments();
         Machine::on(Arc::new(engine))
     };
     let from = source();

@@ -2,33 +2,19 @@
 //! takes tens of milliseconds, and fjall gives up its own references during a rotation.
 
 use std::sync::Arc;
-use std::thread::{Builder, JoinHandle, sleep};
-use std::time::{Duration, Instant};
+use std::thread::{Builder, JoinHandle};
 
 use fjall::{AbstractTree as _, Keyspace};
 use lsm_tree::Table;
 
-use crate::limits::{ENGINE_DELETE_PAUSE_FACTOR, ENGINE_DELETE_PAUSE_MAX_MS};
-
 /// A sorted run: SST files with disjoint key ranges, in key order.
-pub(in crate::engine) type Run = Arc<[Table]>;
+pub(super) type Run = Arc<[Table]>;
 
 /// The current tables of a keyspace. Their files are not deleted while the result exists.
-pub(in crate::engine) fn files_of(keyspace: &Keyspace) -> Vec<Run> {
+pub(super) fn files_of(keyspace: &Keyspace) -> Vec<Run> {
     let version = keyspace.tree.current_version();
     let runs = version.iter_levels().flat_map(|level| level.iter());
     runs.map(|run| Arc::from(run.to_vec())).collect()
-}
-
-/// Releases tables with pauses for the log's syncs. On a file system that discards freed blocks at
-/// once, each deletion occupies the disk.
-pub(in crate::engine) fn release_gradually(tables: Vec<Table>) {
-    for table in tables {
-        let start = Instant::now();
-        drop(table);
-        let pause = start.elapsed() * ENGINE_DELETE_PAUSE_FACTOR;
-        sleep(pause.min(Duration::from_millis(ENGINE_DELETE_PAUSE_MAX_MS)));
-    }
 }
 
 /// Keeps the tables of one rotation until the next. Dropping it finishes all deletions.

@@ -140,7 +140,7 @@ impl SalvagedStore {
             let is_flushed = item.key.seqno < tables.end;
             let key = bytes_of(&item.key.user_key);
             if keyspace == MAIN && key >= hot_keys_from {
-                // This is an undo record or its cancellation. See `FjallOptions::undo_keys`.
+                // This is an undo record or its cancellation. See `Keyspaces::migrate_keys`.
                 if is_flushed || item.is_tombstone() {
                     undo_records.remove(&key);
                 } else {

@@ -3,11 +3,9 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use fjall::{Readable as _, Snapshot};
+use fjall::Snapshot;
 
-use super::store::{Store, bytes_of};
-use crate::engine::error::{EngineError, engine_error};
+use super::store::Store;
 use crate::engine::interface::{EngineSnapshot, PairIter};
 
 /// Field order matters: the snapshot must be dropped before the store.
@@ -22,11 +20,6 @@ impl StoreSnapshot {
             snapshot: store.database.snapshot(),
             store,
         }
-    }
-
-    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let value = self.snapshot.get(self.store.keyspaces.of(key), key);
-        Ok(value.map_err(engine_error)?.as_ref().map(bytes_of))
     }
 }
 

@@ -5,13 +5,10 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use fjall::{
-    AbstractTree as _, Database, Guard, Keyspace, KeyspaceCreateOptions, Readable, Snapshot,
-    UserValue,
-};
+use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, UserValue};
 use parking_lot::Mutex;
 
 use super::active_journal::ActiveJournal;
@@ -23,15 +20,11 @@ use crate::engine::directory;
 use crate::engine::error::{EngineError, engine_error, io_error};
 use crate::engine::interface::{Batch, Bounds, Pair, PairIter, is_empty_range};
 use crate::engine::options::{FjallOptions, open_files_max};
-use crate::limits::{
-    ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_FLUSH_FREE_BYTES, ENGINE_IMAGE_FREE_BYTES,
-    ENGINE_MERGE_MEMTABLE_FACTOR, ENGINE_WRITEBACK_BYTES,
-};
+use crate::limits::{ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_WRITEBACK_BYTES};
 
 const KEYSPACE: &str = "state";
 /// The keyspace of the hot keys, under its on-disk name.
 const KEYSPACE_HOT: &str = "apart";
-const HINT_DIRECTORIES: [&str; 2] = ["hints", "hints.discarded"];
 /// Disables a size limit in fjall.
 const UNLIMITED_BYTES: u64 = u64::MAX;
 
@@ -70,12 +63,8 @@ impl Keyspaces {
         })
     }
 
-    pub fn is_hot(&self, key: &[u8]) -> bool {
-        self.hot_keys_from.is_some_and(|from| key >= from)
-    }
-
     pub fn of(&self, key: &[u8]) -> &Keyspace {
-        if self.is_hot(key) {
+        if self.hot_keys_from.is_some_and(|from| key >= from) {
             &self.hot
         } else {
             &self.main
@@ -94,7 +83,8 @@ impl Keyspaces {
     }
 
     /// Atomically moves keys that are in the wrong keyspace, because `hot_keys_from` changed or
-    /// because they are an undo record (see [`FjallOptions::undo_keys`]).
+    /// because they are an undo record. Version 0.2.0 journaled such an old value of a hot key in the main
+    /// keyspace, where fjall replays it unless a table holds a later change.
     fn migrate_keys(&self, database: &Database, journal: &ActiveJournal) -> fjall::Result<()> {
         let nothing = (Bound::Excluded(&[][..]), Bound::Included(&[][..]));
         let (in_main, in_hot) = match self.hot_keys_from {
@@ -170,14 +160,6 @@ impl Drop for DirCleanup {
     }
 }
 
-/// The state behind the write lock.
-struct Writer {
-    /// Bytes in the active memtables.
-    unflushed: u64,
-    /// The keys whose undo records this process has not canceled yet.
-    undo_keys: &'static [&'static [u8]],
-}
-
 /// An open database.
 pub(in crate::engine) struct Store {
     pinned: Mutex<PinnedTables>,
@@ -185,15 +167,8 @@ pub(in crate::engine) struct Store {
     pub database: Database,
     journal: ActiveJournal,
     pub memtable_bytes: u64,
-    writer: Mutex<Writer>,
-    /// Number of memtable rotations. Changes only while `writer` is locked.
-    rotations: AtomicU64,
-    /// Whether a full merge is running.
-    pub merging: AtomicBool,
-    /// Whether no memtable has been sealed since that merge began.
-    pub merging_alone: AtomicBool,
-    /// Number of images waiting for their data to be flushed.
-    pub awaiting_flush: AtomicUsize,
+    /// The write lock. It holds the number of bytes in the active memtables.
+    unflushed: Mutex<u64>,
     /// Whether the engine has ever served reads from this store.
     was_current: AtomicBool,
     /// Declared last, so that the database is closed before its directory is removed.
@@ -242,14 +217,7 @@ impl Store {
             database,
             journal,
             memtable_bytes: options.memtable_bytes,
-            writer: Mutex::new(Writer {
-                unflushed: recovered,
-                undo_keys: options.undo_keys,
-            }),
-            rotations: AtomicU64::new(0),
-            merging: AtomicBool::new(false),
-            merging_alone: AtomicBool::new(false),
-            awaiting_flush: AtomicUsize::new(0),
+            unflushed: Mutex::new(recovered),
             was_current: AtomicBool::new(false),
             cleanup,
         })
@@ -273,53 +241,6 @@ impl Store {
         self.was_current.load(Ordering::Relaxed) && !self.is_removed()
     }
 
-    /// Removes the hint files in which version 0.2.0 summarized its tables. Opening the store must
-    /// keep them: if this version cannot start because of a damaged table, 0.2.0 still can with them.
-    pub fn remove_hints(&self) {
-        for name in HINT_DIRECTORIES {
-            // The directory usually does not exist.
-            let _ = std::fs::remove_dir_all(self.cleanup.dir.join(name));
-        }
-    }
-
-    /// Whether the next rotation should wait. During a full merge, the first flush makes a fjall
-    /// worker requeue its request in a busy loop. While an image waits for a flush, a rotation would
-    /// keep it from pinning its files.
-    fn postpones_rotation(&self) -> bool {
-        self.awaiting_flush.load(Ordering::Relaxed) > 0
-            || self.merging_alone.load(Ordering::Relaxed)
-    }
-
-    /// The memtable size that triggers a rotation.
-    fn memtables_max(&self) -> u64 {
-        if self.postpones_rotation() {
-            self.memtable_bytes * ENGINE_MERGE_MEMTABLE_FACTOR
-        } else {
-            self.memtable_bytes
-        }
-    }
-
-    /// Deletes a key from the hot keyspace, wherever it belongs.
-    pub fn remove_hot(&self, key: &[u8]) -> Result<(), EngineError> {
-        let _writer = self.writer.lock();
-        self.await_journal().map_err(engine_error)?;
-        let mut batch = self.database.batch();
-        batch.remove(&self.keyspaces.hot, key);
-        self.journal
-            .commit(&self.database, batch)
-            .map_err(engine_error)
-    }
-
-    /// Rotates the memtables, so that everything written so far gets flushed.
-    pub fn rotate_now(&self) -> Result<(), EngineError> {
-        self.rotate_memtables(&mut self.writer.lock())
-            .map_err(engine_error)?;
-        // The caller needs the space of obsolete tables, so they are deleted before this returns.
-        // That happens after the write lock is released, so writes continue.
-        let _released = std::mem::take(&mut *self.pinned.lock());
-        Ok(())
-    }
-
     /// Call this before each write to the journal, because fjall may otherwise block it forever.
     fn await_journal(&self) -> fjall::Result<()> {
         self.await_capacity(&self.keyspaces.main)?;
@@ -327,56 +248,13 @@ impl Store {
     }
 
     /// Syncs the journal and seals both memtables for flushing.
-    fn rotate_memtables(&self, writer: &mut Writer) -> fjall::Result<()> {
+    fn rotate_memtables(&self, unflushed: &mut u64) -> fjall::Result<()> {
         self.journal.sync(&self.database)?;
-        // Count first, in case only one of the two rotations succeeds.
-        self.rotations.fetch_add(1, Ordering::Relaxed);
         self.keyspaces.main.rotate_memtable()?;
         self.keyspaces.hot.rotate_memtable()?;
         self.pinned.lock().replace(files_of(&self.keyspaces.main));
-        self.merging_alone.store(false, Ordering::Relaxed);
-        writer.unflushed = 0;
+        *unflushed = 0;
         Ok(())
-    }
-
-    /// Whether anything was written since the last rotation.
-    pub fn has_unflushed_writes(&self) -> bool {
-        self.writer.lock().unflushed > 0
-    }
-
-    /// Whether the disk has space for a flush. A failed flush makes every later write fail.
-    pub fn can_flush(&self) -> bool {
-        self.fits(self.writer.lock().unflushed + ENGINE_FLUSH_FREE_BYTES)
-    }
-
-    fn fits(&self, bytes: u64) -> bool {
-        !self.disk().is_ok_and(|disk| disk.free_bytes < bytes)
-    }
-
-    /// Takes a snapshot and seals its data. Also returns the number of that rotation, or `None` if
-    /// it failed or the disk is too full.
-    pub fn snapshot_and_rotate(&self) -> (Snapshot, Option<u64>) {
-        let mut writer = self.writer.lock();
-        if writer.unflushed > 0 && !self.fits(writer.unflushed + ENGINE_IMAGE_FREE_BYTES) {
-            return (self.database.snapshot(), None);
-        }
-        let snapshot = self.database.snapshot();
-        // Skip the rotation if nothing was written: the last one already covers this snapshot, and
-        // another image may depend on it.
-        if writer.unflushed > 0
-            && let Err(error) = self.rotate_memtables(&mut writer)
-        {
-            tracing::warn!(%error, "cannot rotate the memtables; new writes stay in memory until the resync ends");
-            return (snapshot, None);
-        }
-        (snapshot, Some(self.rotations.load(Ordering::Relaxed)))
-    }
-
-    /// Calls `read` with rotations blocked, if `rotation` is still the latest, so that no newer
-    /// data can be in a file. Otherwise returns `None`.
-    pub fn if_latest_rotation<T>(&self, rotation: u64, read: impl FnOnce() -> T) -> Option<T> {
-        let _blocked = self.writer.lock();
-        (self.rotations.load(Ordering::Relaxed) == rotation).then(read)
     }
 
     pub fn range(&self, bounds: Bounds<'_>) -> PairIter<'static> {
@@ -394,55 +272,36 @@ impl Store {
         let bytes: u64 = sizes
             .map(|size| size as u64 + ENGINE_CHANGE_OVERHEAD_BYTES)
             .sum();
-        let mut writer = self.writer.lock();
-        self.commit(&mut writer, batch).map_err(engine_error)?;
-        if writer.unflushed % ENGINE_WRITEBACK_BYTES + bytes >= ENGINE_WRITEBACK_BYTES {
+        let mut unflushed = self.unflushed.lock();
+        self.commit(batch).map_err(engine_error)?;
+        if *unflushed % ENGINE_WRITEBACK_BYTES + bytes >= ENGINE_WRITEBACK_BYTES {
             self.journal.start_writeback();
         }
-        writer.unflushed += bytes;
-        if writer.unflushed >= self.memtables_max() {
-            self.limit_hot_runs()?;
-            self.rotate_memtables(&mut writer).map_err(engine_error)?;
+        *unflushed += bytes;
+        if *unflushed >= self.memtable_bytes {
+            self.rotate_memtables(&mut unflushed)
+                .map_err(engine_error)?;
         }
         Ok(())
     }
 
-    fn commit(&self, writer: &mut Writer, batch: &Batch) -> fjall::Result<()> {
+    fn commit(&self, batch: &Batch) -> fjall::Result<()> {
         // A fjall batch has a single sequence number, so it may contain each key only once.
         let mut seen = HashSet::with_capacity(batch.changes.len());
+        let newest_first = batch.changes.iter().rev();
+        let changes: Vec<_> = newest_first.filter(|(key, _)| seen.insert(key)).collect();
         let mut inner = self.database.batch();
-        let mut deletes = false;
-        for (key, value) in batch.changes.iter().rev() {
-            if !seen.insert(key) {
-                continue;
-            }
+        // The order is kept, because readers may see the first part of a batch before the rest.
+        for (key, value) in changes.into_iter().rev() {
             let keyspace = self.keyspaces.of(key);
             if let Some(value) = value {
                 inner.insert(keyspace, &**key, &**value);
             } else {
-                deletes |= !self.keyspaces.is_hot(key);
                 inner.remove(keyspace, &**key);
-            }
-        }
-        // fjall would replay an undo record once a merge has dropped all later changes. That takes a
-        // deletion, so the first batch with one also cancels the undo records.
-        if deletes {
-            for key in std::mem::take(&mut writer.undo_keys) {
-                inner.remove(&self.keyspaces.main, *key);
             }
         }
         self.await_journal()?;
         self.journal.commit(&self.database, inner)
-    }
-
-    /// Merges all tables of a keyspace. This is like `Keyspace::major_compact`, but with smaller
-    /// output files, because reads and writes block while the last one is synced.
-    pub fn merge(&self, keyspace: &Keyspace) -> Result<(), EngineError> {
-        let snapshots = &self.database.supervisor.snapshot_tracker;
-        keyspace
-            .tree
-            .major_compact(self.memtable_bytes, snapshots.get_seqno_safe_to_gc())
-            .map_err(|error| engine_error(error.into()))
     }
 
     pub fn persist(&self) -> Result<(), EngineError> {
@@ -454,7 +313,7 @@ impl Store {
         // deleted automatically.
         let Keyspaces { main, hot, .. } = &self.keyspaces;
         let sorted = main.disk_space() + hot.disk_space();
-        sorted + self.writer.lock().unflushed
+        sorted + *self.unflushed.lock()
     }
 
     /// Size and free space of the database's file system.

@@ -16,7 +16,7 @@ fn fill(dir: &Path) -> Vec<Pair> {
     for number in 0..150 {
         if number == 100 {
             // Only tables have the earlier pairs, as after fjall has deleted a journal.
-            engine.reclaim().expect("flush");
+            engine.flush();
             drop(engine);
             fs::write(dir.join("1/0.jnl"), "").expect("write");
             fs::remove_file(dir.join("1/synced-0.sealed")).expect("remove");

@@ -7,7 +7,7 @@ use super::key::{KEY_BYTES, Key, key_bytes, key_of};
 pub(super) const VERSION: u32 = 1;
 pub(super) const CHECKSUM_BYTES: usize = 4;
 /// The size of a record's header: its checksum, the size of its value, and its key.
-pub(super) const HEADER_BYTES: usize = CHECKSUM_BYTES + 4 + KEY_BYTES;
+pub(in crate::engine) const HEADER_BYTES: usize = CHECKSUM_BYTES + 4 + KEY_BYTES;
 
 /// The store's key for the list's header. The key of each listed segment is this prefix followed by
 /// the segment's number.

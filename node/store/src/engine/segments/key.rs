@@ -5,7 +5,7 @@ use std::ops::{Bound, Range};
 /// A record's key, as a big-endian number. Its last four bytes count changes within a revision.
 pub(super) type Key = u128;
 
-pub(super) const KEY_BYTES: usize = 13;
+pub(in crate::engine) const KEY_BYTES: usize = 13;
 const PADDING: usize = size_of::<Key>() - KEY_BYTES;
 
 /// The key that `bytes` give when they are truncated or padded with zeros to a key's length.

@@ -8,7 +8,7 @@ for_each_interface!(older_log_with_the_first_entry_does_not_replace_a_state_with
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_put_does_not_replace_the_damaged_one_after_it() {
     type Etcd = etcd_client::Client;
-    let mut requests = Requests::new(LEVEL_5);
+    let mut requests = Requests::new(true);
     for number in 0..40 {
         requests.put(number % 2, &number.to_string(), 0);
     }
@@ -85,7 +85,7 @@ async fn node_with_a_short_record_file_serves_after_its_repair() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_list_or_log_from_an_earlier_moment_is_reported_and_costs_no_record() {
     type Etcd = etcd_client::Client;
-    let mut requests = Requests::new(LEVEL_5);
+    let mut requests = Requests::new(true);
     for number in 1..=60 {
         requests.put(number % KEYS, &number.to_string(), 0);
         if number % 30 == 0 {
@@ -209,7 +209,7 @@ async fn state_is_recreated_before_the_whole_log_can_be_released() {
 async fn every_key_whose_replayed_compare_may_fail_is_named() {
     type Etcd = etcd_client::Client;
     let guarded = 100..220;
-    let mut requests = Requests::new(LEVEL_5);
+    let mut requests = Requests::new(true);
     requests.put(1, "before", 0);
     requests.put(0, "the lock", 0);
     let locked = requests.history.state().mark;
@@ -267,7 +267,7 @@ async fn etcd_record_whose_log_entry_is_damaged_stays_on_the_volume() {
     for (later_puts, retained, is_state_damaged) in
         [(0, 10, false), (30, 10, false), (0, usize::MAX, true)]
     {
-        let mut requests = Requests::new(LEVEL_5);
+        let mut requests = Requests::new(true);
         requests.put(2, "first", 0);
         for number in 0..60 {
             requests.put(0, &number.to_string(), 0);

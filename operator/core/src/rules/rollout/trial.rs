@@ -15,8 +15,8 @@
 //!   last healthy one once the cluster takes writes, which a full store does only after a switchover.
 //! - The node does not become healthy, but writes continue. Its pod stays for the administrator to
 //!   inspect, and the rolling update waits for it or for a newer spec.
-//! - Writes have stopped and the pod shows no progress, or the API server refuses it. The pod is
-//!   recreated from the last healthy spec. Unless something else is to blame, the current spec is
+//! - Writes have stopped and the pod shows no progress, the API server refuses it, or it cannot convert its
+//!   volume. The pod is recreated from the last healthy spec. Unless something else is to blame, the current spec is
 //!   *rolled back*: no working pod gets it until the user changes it or requests a restart.
 //!
 //! A spec that has passed can still fail on a later node, whose host or quota has no room for it. The

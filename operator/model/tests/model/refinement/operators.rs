@@ -136,7 +136,6 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         received_bytes: 0,
         capabilities: Capabilities::default(),
         level: 0,
-        wants_level: 0,
         has_holes: false,
         forwards: false,
         refused_command: None,

@@ -48,7 +48,7 @@ fn ipv6_address_is_bracketed() {
 fn pushed_urls_follow_the_interface_and_the_tls_mode() {
     let mut commands = NodeCommands::default();
     commands.peers = vec![("db-1".into(), "fd00::1".into())];
-    commands.level = Some(2);
+    commands.level = 5;
     for (interface, client_tls, scheme, port) in [
         (Interface::Etcd, Client::Mutual, "https", 2379),
         (Interface::Etcd, Client::Disabled, "http", 2379),
@@ -67,7 +67,7 @@ fn pushed_urls_follow_the_interface_and_the_tls_mode() {
         );
         let stable = (port == 2379).then(|| format!("{scheme}://db-1.db-nodes.shop.svc:2384"));
         assert_eq!(push.peers[0].ha_url, stable.unwrap_or_default());
-        assert_eq!(push.level, 2);
+        assert_eq!(push.level, 5);
     }
 }
 

@@ -1,5 +1,4 @@
 use std::ops::{Bound, Range};
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
@@ -81,13 +80,7 @@ fn persist(engine: &FjallEngine) {
 }
 
 fn flush(engine: &FjallEngine) {
-    let store = engine.store();
-    let started = Instant::now();
-    store.rotate_now().unwrap();
-    while store.keyspaces.main.sealed_memtable_count() > 0 {
-        assert!(started.elapsed() < Duration::from_mins(1), "no flush");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    engine.flush();
 }
 
 /// Offsets in a batch: its tag, its sequence number, between an item's two sizes, and a value.

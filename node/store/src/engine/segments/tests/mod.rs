@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::file::Directory;
 use super::*;
 use crate::engine::fjall::Store;
-use crate::engine::{Batch, Engine, FjallEngine, FjallOptions, Layout, Pair, PairIter};
+use crate::engine::{Batch, Engine, FjallEngine, FjallOptions, Pair, PairIter};
 
 const HOT_KEYS_FROM: &[u8] = b"l";
 const SEGMENT_BYTES: u64 = 4_096;
@@ -20,6 +20,7 @@ const SEGMENT_BYTES: u64 = 4_096;
 /// A value's summary is its first byte.
 fn options() -> FjallOptions {
     FjallOptions {
+        uses_segments: true,
         segment_bytes: SEGMENT_BYTES,
         summarize: Some(|value| Vec::from_iter(value.first().copied())),
         ..FjallOptions::with_hot_keys_from(HOT_KEYS_FROM)
@@ -187,12 +188,7 @@ fn the_background_thread_checkpoints_and_collects() {
             .is_some_and(|position| position == "29")
     });
     engine.write(removals(1..30)).unwrap();
-    assert_eq!(
-        engine.layout(),
-        Layout::Segments {
-            retained_bytes: 200
-        }
-    );
+    assert_eq!(engine.retained_bytes(), 200);
     await_condition(&|| files(dir.path()) == [dir.path().join("1/segments/0000000001.records")]);
     assert_eq!(engine.get(&key(0, 0)).unwrap(), Some(value(0)));
 }

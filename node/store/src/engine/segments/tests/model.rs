@@ -1,4 +1,4 @@
-//! Compares segments with the in-memory engine: alone with crashes, and through conversions and resyncs.
+//! Compares segments with the in-memory engine: with crashes, and after a conversion.
 
 use std::io::Write as _;
 
@@ -197,21 +197,25 @@ proptest! {
     }
 }
 
-/// Tables with enough data for several rounds of a conversion, and their model.
-fn tables(dir: &Path) -> (FjallEngine, MemoryEngine, Writer) {
-    let options = FjallOptions {
-        segment_bytes: 1 << 20,
+fn table_options() -> FjallOptions {
+    FjallOptions {
+        uses_segments: false,
         ..options()
-    };
-    let engine = FjallEngine::open(dir, &options).unwrap();
+    }
+}
+
+/// Writes tables with enough data for several batches of a conversion, and returns their model.
+fn write_tables(dir: &Path) -> MemoryEngine {
+    let engine = FjallEngine::open(dir, &table_options()).unwrap();
     let model = MemoryEngine::default();
-    let mut writer = Writer::default();
-    let mut batch = writer.batch(&[]);
-    (0..300).for_each(|number| batch.put(key(number, 0), vec![7; 50_000]));
-    writer.newest = 300;
-    model.write(batch.clone()).unwrap();
-    engine.write(batch).unwrap();
-    (engine, model, writer)
+    let mut large = Batch::default();
+    (100..160).for_each(|number| large.put(key(number, 0), vec![7; 50_000]));
+    for batch in [puts(0..100), large, removals(20..120)] {
+        engine.flush();
+        model.write(batch.clone()).unwrap();
+        engine.write(batch).unwrap();
+    }
+    model
 }
 
 fn assert_equal(engine: &FjallEngine, model: &MemoryEngine) {
@@ -221,85 +225,47 @@ fn assert_equal(engine: &FjallEngine, model: &MemoryEngine) {
 }
 
 #[test]
-fn a_conversion_keeps_every_concurrent_change() {
+fn a_conversion_copies_the_live_pairs_and_removes_the_tables() {
     let dir = tempfile::tempdir().unwrap();
-    let (engine, model, mut writer) = tables(dir.path());
-    let image = engine.image();
-    let before = model.snapshot();
-    thread::scope(|scope| {
-        let conversion = scope.spawn(|| engine.convert().unwrap());
-        let mut round = 0_u64;
-        while !conversion.is_finished() {
-            round += 1;
-            let mut batch = writer.batch(&[
-                Change::Append {
-                    skip: 1,
-                    sub: 0,
-                    bytes: 9,
-                },
-                Change::Remove {
-                    back: 5,
-                    count: round % 2,
-                },
-                Change::Hot {
-                    name: b'l',
-                    exists: round.is_multiple_of(2),
-                },
-            ]);
-            if round.is_multiple_of(8) {
-                batch.remove(key(round / 8 * 37 % 300, 0));
-            }
-            model.write(batch.clone()).unwrap();
-            engine.write(batch).unwrap();
-            thread::sleep(Duration::from_micros(200));
-        }
-        assert_eq!(conversion.join().unwrap(), Reclaimed::Done);
-    });
-    assert!(!engine.use_segments() && FjallEngine::has_segments(dir.path()));
-    assert_equal(&engine, &model);
-    assert!(
-        collect(image.range(Unbounded, Unbounded)) == collect(before.range(Unbounded, Unbounded))
-    );
-    drop(image);
-    // The image's thread removes the tables.
-    let started = Instant::now();
-    while dir.path().join("1").exists() || dir.path().join("1.removed").exists() {
-        assert!(started.elapsed() < Duration::from_mins(1), "timed out");
-        thread::sleep(Duration::from_millis(1));
+    let model = write_tables(dir.path());
+    for _ in 0..2 {
+        let engine = FjallEngine::open(dir.path(), &options()).unwrap();
+        engine.convert().unwrap();
+        assert_equal(&engine, &model);
+        assert_eq!(engine.retained_bytes(), model.retained_bytes());
+        let names = fs::read_dir(dir.path()).unwrap();
+        assert!(names.map(|entry| entry.unwrap().file_name()).eq(["2"]));
     }
-    drop(engine);
-    assert_equal(&FjallEngine::open(dir.path(), &options()).unwrap(), &model);
 }
 
 #[test]
-fn a_resync_wins_over_a_conversion_and_continues_in_segments() {
+fn a_conversion_that_meets_damage_keeps_the_tables_for_a_salvage() {
     let dir = tempfile::tempdir().unwrap();
-    let (engine, model, _) = tables(dir.path());
-    assert!(engine.use_segments());
-    thread::scope(|scope| {
-        // It is refused, interrupted, or done before the resync.
-        let conversion = scope.spawn(|| engine.convert().is_ok());
-        while !dir.path().join("2").exists() && !conversion.is_finished() {
-            thread::yield_now();
-        }
-        engine.begin_resync().unwrap();
-    });
+    write_tables(dir.path());
+    // Only the tables have the pairs then, as after fjall has deleted a journal.
+    fs::write(dir.path().join("1/0.jnl"), "").unwrap();
+    fs::remove_file(dir.path().join("1/synced-0.sealed")).unwrap();
+    let table = dir.path().join("1/keyspaces/1/tables/1");
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[2_500_000] ^= 1;
+    fs::write(&table, &bytes).unwrap();
+    let engine = FjallEngine::open(dir.path(), &options()).unwrap();
+    assert!(engine.convert().unwrap_err().is_corruption());
+    drop(engine);
+    assert!(fs::read(&table).unwrap() == bytes);
+    assert!(!dir.path().join("2").exists());
+}
+
+#[test]
+fn an_unfinished_resync_into_tables_is_not_continued() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = FjallEngine::open(dir.path(), &table_options()).unwrap();
+    engine.begin_resync().unwrap();
     engine.write_resync(puts([5, 9])).unwrap();
-    assert_eq!(engine.convert().is_err(), engine.use_segments());
+    // The next start then finds no tables to convert.
+    engine.discard_current();
     drop(engine);
     let engine = FjallEngine::open(dir.path(), &options()).unwrap();
-    assert_equal(&engine, &model);
-    let resynced = MemoryEngine::default();
-    resynced.write(puts([5, 9])).unwrap();
-    for batch in [removals([9]), puts([2, 7])] {
-        resynced.write(batch.clone()).unwrap();
-        engine.write_resync(batch).unwrap();
-    }
-    engine.finish_resync().unwrap();
-    drop(engine);
+    assert_eq!(engine.resync_range(Unbounded, Unbounded).count(), 0);
     assert!(FjallEngine::has_segments(dir.path()));
-    assert_equal(
-        &FjallEngine::open(dir.path(), &options()).unwrap(),
-        &resynced,
-    );
 }
