@@ -22,6 +22,7 @@ mod latency;
 pub mod log_index;
 pub mod message;
 pub mod replica;
+pub mod route;
 pub mod texts;
 pub mod view;
 

@@ -40,7 +40,7 @@ pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;
 pub(crate) use reading::Effort;
 use sending::Sending;
-pub(crate) use throttle::{CONGESTION_POLL, Throttled};
+pub(crate) use throttle::Throttled;
 
 /// The means to build an evicted message again, byte for byte.
 #[derive(Clone)]

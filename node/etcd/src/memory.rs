@@ -8,12 +8,12 @@
 //! Whether the keys are full, and whether a write's response fits, never depends on a measurement.
 
 mod account;
+mod admission;
 mod allowance;
 mod calls;
 mod charged;
 mod footprint;
 mod keys;
-mod places;
 mod pool;
 mod pressure;
 mod ranking;
@@ -35,6 +35,7 @@ use tokio::sync::Semaphore;
 use crate::limits::RECORD_CACHE_BYTES;
 
 pub(crate) use account::{Account, Charge};
+pub(crate) use admission::{Admission, Stage};
 pub use allowance::Allowance;
 pub(crate) use allowance::Attempt;
 pub(crate) use charged::{

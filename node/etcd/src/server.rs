@@ -45,7 +45,6 @@ pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
 pub use diagnosis::DiagnosisHandler;
 pub(crate) use dialed::Dialed;
-pub use dialed::MEMBER_PORTS;
 pub use dispatch::{Dispatch, GrpcServices};
 pub use endpoint::{Endpoint, EndpointTls, Identify, Traffic};
 pub use etcd::{EtcdServer, ServerOptions};

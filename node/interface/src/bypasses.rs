@@ -16,18 +16,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use standby_core::route::RouteKind;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::departures::{Announcement, Departure};
 use crate::limits::{SERVICE_UPDATE, SERVICE_UPDATE_MAX};
 
-/// The end of the name of a relay's Service.
-const RELAY_SUFFIX: &str = "-relay";
-/// The ends of the names of the other Services that lead to a client port.
-const CLIENT_SERVICE_SUFFIXES: [&str; 3] = ["-rw", "-ro", "-r"];
-/// The end of the name of the Service under which each node has a name.
-const NODES_SUFFIX: &str = "-nodes";
 /// The period in which clients return to their relay.
 const RETURN_PERIOD_MS: u64 = 30_000;
 
@@ -67,24 +62,6 @@ impl Inner {
     fn is_relay(&self, source: IpAddr) -> bool {
         self.relays.lock().contains_key(&source.to_canonical())
     }
-}
-
-/// Whether a host name, which may have a port, is that of a relay's Service.
-fn names_relay(server_name: &str) -> bool {
-    let service = server_name.split(['.', ':']).next();
-    service.is_some_and(|service| service.ends_with(RELAY_SUFFIX))
-}
-
-/// Whether a host name, which may have a port, is that of a node or of another Service than a relay's.
-fn names_other_route(server_name: &str) -> bool {
-    let mut labels = server_name.split(['.', ':']);
-    let service = labels.next().unwrap_or_default();
-    CLIENT_SERVICE_SUFFIXES
-        .iter()
-        .any(|suffix| service.ends_with(suffix))
-        || labels
-            .next()
-            .is_some_and(|label| label.ends_with(NODES_SUFFIX))
 }
 
 /// Counts an address as a relay's until this is dropped.
@@ -207,21 +184,24 @@ impl Bypasses {
             .send_replace(Cause::RelayReturned(gradual));
     }
 
-    /// Whether a client that asked for `server_name` from `source` has bypassed its relay. An IP
-    /// address or an alias may stand for any Service, so it counts while followers replace relays.
+    /// Whether a client that came by `route` from `source` has bypassed its relay.
     #[must_use]
-    pub fn is_bypass(&self, server_name: &str, source: IpAddr) -> bool {
-        let may_mean_relay = self.followers_replace_relays() && !names_other_route(server_name);
-        (names_relay(server_name) || may_mean_relay) && !self.0.is_relay(source)
+    pub fn is_bypass(&self, route: RouteKind, source: IpAddr) -> bool {
+        let means_relay = match route {
+            RouteKind::Relay | RouteKind::MemberPort => true,
+            RouteKind::Service | RouteKind::Node => false,
+            RouteKind::Unknown => self.followers_replace_relays(),
+        };
+        means_relay && !self.0.is_relay(source)
     }
 
-    /// Resolves when the client that has just connected from `source` should reconnect. `server_name`
-    /// returns the name that it has asked for, which some clients send only with their first request.
-    pub fn must_reconnect<'a, F: Fn() -> Option<&'a str>>(
+    /// Resolves when the client that has just connected from `source` should reconnect. Some clients
+    /// name their `route` only with their first request.
+    pub fn must_reconnect<F: Fn() -> Option<RouteKind>>(
         &self,
-        server_name: F,
+        route: F,
         source: Option<IpAddr>,
-    ) -> impl Future<Output = ()> + use<'a, F> {
+    ) -> impl Future<Output = ()> + use<F> {
         let bypasses = self.clone();
         let mut signals = self.0.must_reconnect.subscribe();
         async move {
@@ -229,11 +209,12 @@ impl Bypasses {
             while signals.changed().await.is_ok() {
                 let cause = signals.borrow().clone();
                 // An alias may stand for another Service, whose clients gain nothing from a relay's return.
-                let name = server_name()
-                    .filter(|name| matches!(cause, Cause::NodeStalled) || names_relay(name));
-                if name
+                let route = route().filter(|route| {
+                    matches!(cause, Cause::NodeStalled) || *route != RouteKind::Unknown
+                });
+                if route
                     .zip(source)
-                    .is_some_and(|(name, source)| bypasses.is_bypass(name, source))
+                    .is_some_and(|(route, source)| bypasses.is_bypass(route, source))
                 {
                     if let Cause::RelayReturned(announcement) = cause {
                         announcement.wait_until_due().await;

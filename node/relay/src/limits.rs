@@ -71,7 +71,7 @@ pub const DETOUR_AFTER: Duration = Duration::from_secs(2);
 pub const DETOUR_ENDS_AFTER: Duration = Duration::from_secs(10);
 
 /// The number of member ports.
-pub const MEMBER_PORTS: usize = 3;
+pub const MEMBER_PORTS: usize = standby_core::route::MEMBER_PORTS.len();
 /// How long a node's read may wait, or the node be quiet, before it counts as stalled.
 pub const STALLED_MEMBER: Duration = Duration::from_millis(1_500);
 /// The same for the read of a node that follows its primary, while a crowd reconnects.

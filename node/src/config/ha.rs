@@ -1,12 +1,9 @@
 //! Whether and where an etcd node opens its HA port and its member ports.
 
-use standby_etcd::server::MEMBER_PORTS;
+use standby_core::route::{HA_PORT, MEMBER_PORTS};
 use standby_interface::{InterfaceOptions as _, ListenAddress};
 
 use super::{Config, InterfaceName};
-
-/// The default port. It needs no flag, because a new flag would roll every existing pod.
-const HA_PORT: u16 = 2384;
 
 impl Config {
     /// The listen address of the HA port, if the node has one.

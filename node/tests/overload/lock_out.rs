@@ -3,13 +3,14 @@
 //! clients that reconnect settle. All share one address, and all but one the user of the loads.
 
 use std::future::ready;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use etcd_client::{
     Client, CompactionOptions, ConnectOptions, DeleteOptions, Permission, Txn, TxnOp, WatchOptions,
     WatchStream,
 };
+use futures::future::try_join_all;
 use futures::{StreamExt as _, stream};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -30,7 +31,9 @@ const TURNED_AWAY: &str = r#"standby_node_refusals_total{limit="tenant_share"}"#
 const WATCHED: &str = "/watched/";
 /// A few hundred more than fit.
 const RECONNECTING: usize = 3_200;
-/// A client that has no answer by then takes its connection for one that waits for a place.
+/// About twice as many as fit.
+const LARGE_CROWD: usize = 4_500;
+/// A client that has no answer by then takes its connection for one that is held.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A lock-out never ends, so this can allow for a busy machine.
 const NEWCOMER_TIMEOUT: Duration = Duration::from_mins(1);
@@ -392,6 +395,39 @@ async fn clients_that_reconnect_settle() -> Result<()> {
         outcome.inspect_err(|_| logs::keep("node", &node.cluster.node(0).log()))?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes half a minute; runs with --full"]
+async fn newcomers_are_served_beside_a_large_crowd_of_their_address() -> Result<()> {
+    let _machine = take_machine().await?;
+    let node = Node::start().await?;
+    let check = async |_: &Client| {
+        let mut crowd = Crowd::default();
+        for _ in 0..LARGE_CROWD / 100 {
+            crowd.add(
+                &node.address,
+                &Script::watch(WATCHED, 0, 1),
+                Pace::Greedy,
+                100,
+            );
+            sleep(Duration::from_millis(100)).await;
+        }
+        node.await_calm().await?;
+        let started = Instant::now();
+        let newcomers = try_join_all((0..10).map(|_| node.await_small_newcomer(None))).await?;
+        let (served, time) = (newcomers.len(), started.elapsed());
+        node.await_calm().await?;
+        let watchers = node.metric("etcd_debugging_mvcc_watcher_total").await?;
+        let evictions = node.metric(EVICTIONS).await?;
+        eprintln!(
+            "{served} newcomers in {time:.1?}; {watchers} watchers after {evictions} evictions"
+        );
+        ensure!(watchers > 1_300, "only {watchers} clients are served");
+        Ok(())
+    };
+    let outcome = Box::pin(node.beside_healthy_client(None, check)).await;
+    outcome.inspect_err(|_| logs::keep("node", &node.cluster.node(0).log()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,14 +3,8 @@
 //! None can be a replica group's or another cluster's, whose Services all end in `-rw`, `-ro`, `-r`
 //! or `-feed`.
 
-/// The suffix of the Service that routes to nodes which forward to the primary.
-pub const SUFFIX_FORWARDING: &str = "-ha";
-/// The suffix of the headless Service that gives each node a DNS name.
-pub const SUFFIX_NODES: &str = "-nodes";
-/// The suffix of the per-host relay's Service and `DaemonSet`.
-pub const SUFFIX_RELAY: &str = "-relay";
-/// The ports that `spec.relay.memberPorts` adds to `NAME-relay`.
-pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
+pub use standby_core::route::MEMBER_PORTS;
+use standby_core::route::{SUFFIX_FORWARDING, SUFFIX_NODES, SUFFIX_RELAY};
 
 /// The Service `NAME-ha`.
 #[must_use]

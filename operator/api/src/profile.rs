@@ -31,9 +31,9 @@ pub struct Profile {
 
 const ETCD: Profile = Profile {
     name: "etcd",
-    read_write_port: 2379,
+    read_write_port: standby_core::route::ETCD_PORT,
     read_only_port: None,
-    forwarding_port: Some(2384),
+    forwarding_port: Some(standby_core::route::HA_PORT),
     forwards_requests: true,
     disk_full_advice: Some(
         "raise spec.storage.size, or, if 8 MiB are still free, delete unneeded keys, then compact",

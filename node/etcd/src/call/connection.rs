@@ -65,7 +65,7 @@ pub(crate) struct Connection {
     /// A read that waits for either of those.
     pub(super) blocked_read: AtomicWaker,
     table: Mutex<Charge>,
-    buffers: Charge,
+    _buffers: Charge,
     _reclaimable: Option<Reclaimable>,
 }
 
@@ -94,9 +94,9 @@ impl Drop for OpenCall {
 impl Connection {
     /// A connection that was just accepted.
     pub(crate) fn of_client(memory: &Memory) -> Arc<Self> {
-        let mut connection = Self::internal(memory);
-        connection.buffers.resize(MEMORY_CONNECTION_BYTES);
+        let connection = Self::internal(memory);
         Arc::new(Self {
+            _buffers: (connection.account).charge(Purpose::Connection, MEMORY_CONNECTION_BYTES),
             _reclaimable: Some(memory.make_reclaimable(&connection.account)),
             ..connection
         })
@@ -115,15 +115,10 @@ impl Connection {
             unflushed_errors: AtomicU64::new(0),
             blocked_read: AtomicWaker::new(),
             table: Mutex::new(account.charge(Purpose::Table, 0)),
-            buffers: account.charge(Purpose::Connection, 0),
+            _buffers: account.charge(Purpose::Connection, 0),
             _reclaimable: None,
             account,
         }
-    }
-
-    /// Whether the node has the memory to start serving this connection.
-    pub(crate) fn fits(&self) -> bool {
-        self.buffers.fits()
     }
 
     /// Makes this a connection of `user`, if that is the first tenant to use it.

@@ -37,7 +37,7 @@ const CONGESTION_UPLOAD_BYTES: usize = 8 << 10;
 /// is as much as the connection itself is charged.
 const UNCHARGED_READ_BYTES: usize = 32 << 10;
 /// Interval between a waiting connection's checks for memory. Samples come at most twice as often.
-pub(crate) const CONGESTION_POLL: Duration = Duration::from_millis(20);
+const CONGESTION_POLL: Duration = Duration::from_millis(20);
 
 /// A connection's socket.
 pub(crate) struct Throttled<R> {

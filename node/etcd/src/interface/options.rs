@@ -16,9 +16,6 @@ use crate::limits::{
 };
 use crate::services::node::RequestLimits;
 
-/// etcd's registered client port.
-const CLIENT_PORT: u16 = 2379;
-
 /// The flags of the etcd interface.
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Options for --interface etcd")]
@@ -108,7 +105,7 @@ impl EtcdOptions {
 
 impl InterfaceOptions for EtcdOptions {
     fn client_port(&self) -> u16 {
-        CLIENT_PORT
+        standby_core::route::ETCD_PORT
     }
 
     fn check(&self, standalone: bool) -> Result<(), String> {

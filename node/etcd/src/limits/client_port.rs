@@ -29,6 +29,9 @@ pub const PING_ACK_MAX_DELAY_MS: u64 = 150;
 /// Once this much was sent since a ping, its ACK goes with the next write. A client that receives a
 /// lot sizes its windows from pings.
 pub const PING_ACK_FLUSH_BYTES: usize = 16 << 10;
+/// The limit on a request's headers, each of which counts 32 bytes more. It is half of what a connection
+/// is charged, and leaves a token several KiB.
+pub const H2_HEADERS_BYTES_MAX: u32 = 16 << 10;
 /// Maximum number of streams that a client may reset before they are accepted. Many requests time
 /// out together in a failover, and that must not close the connection.
 pub const H2_RESETS_PENDING_MAX: usize = 4_096;

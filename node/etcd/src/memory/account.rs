@@ -1,17 +1,18 @@
 //! What one connection holds of the [pool](super::pool).
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use standby_interface::Limit;
 use standby_interface::budget::Group;
 use tokio_util::sync::CancellationToken;
 
+use super::admission::{Admission, Stage};
 use super::charged::{Charged, MEMORY_CALL_BYTES, Purpose};
-use super::places::PLACE_PASSES;
 use super::pool::Pool;
-use super::pressure::{Demand, Pressure, Share};
+use super::pressure::{Demand, Share};
 use super::ranking::Owner;
 use super::tenants::Tenant;
 
@@ -24,7 +25,7 @@ pub(crate) struct Account {
     pub address: OnceLock<IpAddr>,
     /// The number of its last call among those of all clients, or 0.
     pub(super) last_call: AtomicU64,
-    has_place: AtomicBool,
+    has_token: Mutex<bool>,
     /// The open calls of every kind.
     pub calls: AtomicU64,
     pub watch_streams: AtomicU64,
@@ -69,7 +70,7 @@ impl Account {
             tenant: OnceLock::new(),
             address: OnceLock::new(),
             last_call: AtomicU64::new(0),
-            has_place: AtomicBool::new(false),
+            has_token: Mutex::new(false),
             calls: AtomicU64::new(0),
             watch_streams: AtomicU64::new(0),
             reconnect: Signal::default(),
@@ -136,25 +137,16 @@ impl Account {
         self.reconnect.is_raised() || self.abort.is_raised()
     }
 
-    /// Takes a [place](super::places) if the connection needs one. Returns whether it may be served.
-    pub fn take_place(&self) -> bool {
-        let pool = &self.pool;
-        if let Some(usage) = pool.check()
-            && usage.pressure() >= Pressure::Short
-            && (usage.pressure() >= Pressure::Full || usage.lasting > usage.lasting_guaranteed())
-            && !self.has_place.load(Relaxed)
-            && self.is_of_large_owner()
-        {
-            let has_place = pool.places.take(usage.reserve);
-            self.has_place.store(has_place, Relaxed);
-            return has_place;
+    /// Applies the rules of [admission](super::admission) to this connection.
+    pub fn admit(&self, stage: Stage) -> Admission {
+        let (pool, usage) = (&self.pool, self.pool.check());
+        let owner = (self.owner(), pool.ranking.lock().is_large(self.owner()));
+        let admission = (pool.gate.lock()).admit(usage, stage, owner, &mut self.has_token.lock());
+        let is_coming = matches!(admission, Admission::Serve | Admission::Wait);
+        if is_coming && usage.is_some_and(|usage| usage.excess() > 0) {
+            pool.is_wanted.store(true, Relaxed);
         }
-        true
-    }
-
-    fn is_of_large_owner(&self) -> bool {
-        let mut ranking = self.pool.ranking.lock();
-        ranking.is_large(self.owner()) || ranking.take_redial(self.owner())
+        admission
     }
 
     pub fn has_tenant(&self) -> bool {
@@ -167,16 +159,20 @@ impl Account {
         let pool = &self.pool;
         let address = self.owner();
         let tenant = self.tenant.get_or_init(|| pool.tenants.join(name));
-        // The last eighth of the open files is for the tenants that hold few.
         let max = *pool.tenants.connections_max.get().unwrap_or(&u64::MAX);
-        let all = pool.charged.connections().min(max);
-        if all > max - max / 8 && self.share(Charged::connections).exceeds_part_of(all) {
-            self.abort.raise(Limit::TenantShare);
-        } else if !self.take_place() {
-            self.reconnect.raise(Limit::TenantShare);
-            // A client that has got as far as a call does not back off, so its next connection must wait.
-            if self.last_call.load(Relaxed) > 0 {
-                pool.ranking.lock().expect_redial(address);
+        let (share, all) = (
+            self.share(Charged::connections),
+            pool.charged.connections().min(max),
+        );
+        match self.admit(Stage::Identified { share, all, max }) {
+            Admission::Serve | Admission::Wait => {}
+            Admission::Close => self.abort.raise(Limit::TenantShare),
+            Admission::Hold => {
+                self.reconnect.raise(Limit::TenantShare);
+                // A client that has got as far as a call does not back off, so its next connection is held.
+                if self.last_call.load(Relaxed) > 0 {
+                    pool.gate.lock().expect_redial(address);
+                }
             }
         }
         &tenant.turns
@@ -185,8 +181,8 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        if *self.has_place.get_mut() && !self.is_leaving() {
-            self.pool.places.advance(PLACE_PASSES);
+        if *self.has_token.get_mut() && !self.is_leaving() {
+            self.pool.gate.lock().return_token();
         }
         if let Some(tenant) = self.tenant.get() {
             self.pool.tenants.leave(tenant);
@@ -264,7 +260,6 @@ impl Charge {
             return true;
         };
         let demand = match self.purpose {
-            Purpose::Connection => Demand::Connection,
             Purpose::Stream => {
                 let (owner, held) = (self.account.owner(), self.account.charged.lasting());
                 let ranking = pool.ranking.lock();
@@ -276,7 +271,7 @@ impl Charge {
             },
             Purpose::Request | Purpose::Write => Demand::Request { bytes: self.bytes },
             // These are allocated before the node could refuse them.
-            Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
+            Purpose::Connection | Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
         };
         let is_passing = self.purpose.is_passing();
         let fits = usage.admits(demand, self.account.share(Charged::passing));

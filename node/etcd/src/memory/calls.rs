@@ -1,6 +1,6 @@
 //! Decides how fast connections and their calls may arrive.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use super::{Charge, Memory, Purpose};
 
@@ -13,9 +13,9 @@ const MEMORY_QUEUED_CALL_BYTES: u64 = 256;
 const MEMORY_PER_CALL_BYTES: u64 = 64 << 10;
 
 impl Memory {
-    /// How long the listener must pause before it serves the next connection.
-    pub(crate) fn accept_delay(&self) -> Option<Duration> {
-        self.used.pool.usage()?.accept_delay()
+    /// Counts the socket of a held connection until this is dropped.
+    pub(crate) fn count_held(&self) -> Arc<()> {
+        Arc::clone(&self.used.pool.held)
     }
 
     /// Whether connections must read slowly, so that their calls need not be refused.

@@ -4,13 +4,14 @@
 //! charges miss caches and fragmentation, and a sample is too late for a burst. So the total is the last
 //! sample, plus the change in the charges and the keys since then.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::admission::Gate;
 use super::charged::{Charged, Purpose};
-use super::places::Places;
 use super::pressure::{Pressure, Usage};
 use super::ranking::Ranking;
 use super::shares::EtcdShares;
@@ -31,7 +32,9 @@ pub(super) struct Pool {
     uncharged: AtomicI64,
     /// The number of calls that clients have begun.
     pub calls: AtomicU64,
-    pub places: Places,
+    pub gate: Mutex<Gate>,
+    /// Each held connection has a clone.
+    pub held: Arc<()>,
     /// The ranking at the last pass of the reclaimer.
     pub ranking: Mutex<Ranking>,
     /// Whether a call has been refused since that pass, or a client has added to an excess.
@@ -63,7 +66,9 @@ impl Pool {
         let shares = self.shares.as_ref()?;
         let keys = self.keys.load(Relaxed);
         let (lasting, passing) = (self.charged.lasting(), self.charged.passing());
-        let known = keys + lasting + passing + self.charged.connections() * MEMORY_SOCKET_BYTES;
+        let held = (Arc::strong_count(&self.held) as u64 - 1) * MEMORY_SOCKET_BYTES;
+        let sockets = self.charged.connections() * MEMORY_SOCKET_BYTES + held;
+        let known = keys + lasting + passing + sockets;
         Some(Usage {
             limit: shares.limit,
             reserve: shares.reserve_bytes,
@@ -71,6 +76,7 @@ impl Pool {
             keys,
             lasting,
             passing,
+            held,
             calls: self.charged.of(Purpose::Call),
         })
     }

@@ -53,12 +53,13 @@ pub(super) struct Usage {
     pub passing: u64,
     /// The part of `passing` that the calls take themselves, without their data.
     pub calls: u64,
+    /// The sockets of the connections that are held unanswered.
+    pub held: u64,
 }
 
 /// What a client asks for. The amounts include it, as does the [`Usage`].
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Demand {
-    Connection,
     /// A stream or a watcher, for a connection that may be near the top of the ranking.
     Stream {
         is_near_top: bool,
@@ -74,7 +75,7 @@ pub(super) enum Demand {
 
 /// What one of a number of `holders` has of something.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Share {
+pub(crate) struct Share {
     pub held: u64,
     pub holders: u64,
 }
@@ -174,13 +175,27 @@ impl Usage {
 
     /// The interval between accepted connections. Refused clients reconnect at once, which would leave no CPU
     /// for the others. And each connection brings exempt calls, so a full node lets in little more than probes.
-    pub fn accept_delay(&self) -> Option<Duration> {
-        let millis = match self.pressure() {
-            Pressure::None | Pressure::Tight => return None,
-            Pressure::Short => 10,
-            Pressure::Full | Pressure::Critical => 100,
-        };
-        self.is_busy().then_some(Duration::from_millis(millis))
+    pub fn accept_delay(&self) -> Duration {
+        Duration::from_millis(match self.pressure() {
+            Pressure::Short if self.is_busy() => 10,
+            Pressure::Full | Pressure::Critical if self.is_busy() => 100,
+            _ => 0,
+        })
+    }
+
+    /// A crowd must not arrive faster than the largest holders leave.
+    pub fn fits_connection(&self) -> bool {
+        !self.is_exhausted() && self.excess() <= self.negligible()
+    }
+
+    /// The allocator alone can keep a node short of memory, although new clients would fit.
+    pub fn is_near_evictions(&self) -> bool {
+        self.pressure() >= Pressure::Full || self.lasting > self.lasting_guaranteed()
+    }
+
+    /// Held connections cannot be evicted, so they take only a part of what evictions can free.
+    pub const fn can_hold_connection(&self) -> bool {
+        self.held < self.lasting / 4
     }
 
     /// Whether a holder gets `demand`, if it has `share` of the passing memory.
@@ -188,9 +203,7 @@ impl Usage {
         let pressure = self.pressure();
         match demand {
             _ if pressure < Pressure::Short => true,
-            Demand::Connection | Demand::Stream { .. } if self.is_exhausted() => false,
-            // A crowd must not arrive faster than the largest holders leave.
-            Demand::Connection => self.excess() <= self.negligible(),
+            Demand::Stream { .. } if self.is_exhausted() => false,
             Demand::Stream { is_near_top } => {
                 !is_near_top || self.lasting <= self.lasting_guaranteed()
             }

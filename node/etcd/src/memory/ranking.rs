@@ -51,8 +51,6 @@ pub(super) struct Ranking {
     /// The indexes of the holders. The last one pays first.
     pub order: Vec<usize>,
     owners: HashMap<Owner, u64>,
-    /// The redials that are expected from each address until the next ranking.
-    redials: HashMap<Owner, u64>,
     /// What the top connection holds alone, with its equals, and with all of its owner's.
     top_bytes: u64,
     top_kind_bytes: u64,
@@ -76,7 +74,6 @@ impl Ranking {
             top_kind_bytes: top.map_or(0, |top| kinds[&kind(top)]),
             order,
             owners,
-            redials: HashMap::new(),
         }
     }
 
@@ -91,18 +88,6 @@ impl Ranking {
     pub fn is_near_top(&self, owner: Owner, bytes: u64, small: u64) -> bool {
         let top = Some(self.top_bytes).filter(|top| *top > small);
         self.is_large(owner) && bytes > small.max(top.unwrap_or(self.top_kind_bytes) / 2)
-    }
-
-    /// Notes that a large tenant's client at `address` was turned away, and will dial again at once.
-    pub fn expect_redial(&mut self, address: Owner) {
-        *self.redials.entry(address).or_default() += 1;
-    }
-
-    /// Whether a new connection from `address` is taken for an expected redial. Each stands for one
-    /// connection, because other tenants may share the address, as they do behind a relay.
-    pub fn take_redial(&mut self, address: Owner) -> bool {
-        let expected = self.redials.get_mut(&address).filter(|count| **count > 0);
-        expected.map(|count| *count -= 1).is_some()
     }
 }
 

@@ -10,6 +10,7 @@ use standby_interface::Limit;
 
 use super::Memory;
 use super::account::Account;
+use super::admission::Gate;
 use super::charged::{MEMORY_TABLE_ENTRY_BYTES, Purpose, TABLE_ENTRIES_MIN};
 use super::ranking::{Holder, Ranking};
 use super::victims::{self, Reaction};
@@ -60,13 +61,17 @@ impl Memory {
         let holders: Vec<_> = accounts.iter().map(|account| observe(account)).collect();
         // Under pressure, this also schedules the next pass.
         let Some(usage) = pool.check() else {
-            return pool.places.advance(u64::MAX);
+            *pool.gate.lock() = Gate::default();
+            return;
         };
-        pool.places.advance(1);
+        pool.gate.lock().count_pass();
         let ranking = Ranking::of(&holders);
         let reactions = victims::choose(usage, is_wanted, &holders, &ranking);
         *pool.ranking.lock() = ranking;
         for (account, reaction) in accounts.iter().zip(reactions) {
+            if reaction == Some(Reaction::Reconnect(Limit::LargestHolder)) {
+                pool.gate.lock().expect_redial(account.owner());
+            }
             match reaction {
                 Some(Reaction::Reconnect(limit)) => account.reconnect.raise(limit),
                 Some(Reaction::Abort) => account.abort.raise(Limit::LargestHolder),

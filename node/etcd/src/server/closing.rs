@@ -11,7 +11,8 @@ use std::sync::OnceLock;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use http::uri::Authority;
+use http::Version;
+use standby_core::route::Route;
 use standby_interface::{Bypasses, Departures, Limit, MemberInfo};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -60,10 +61,10 @@ pub(super) struct Closing<'a> {
     pub address: Option<SocketAddr>,
     /// Canceled when a new connection needs this one's slot.
     pub eviction: CancellationToken,
-    /// The server that the client asked for.
-    pub server_name: &'a OnceLock<String>,
-    /// The authority of its first request.
-    pub authority: &'a OnceLock<Authority>,
+    /// The name that the client gave to TLS, or else in its first request.
+    pub route: &'a OnceLock<Route>,
+    /// The HTTP version of its first request.
+    pub version: &'a OnceLock<Version>,
     /// Notified when a request is rejected because this node is not the primary.
     pub rejected: &'a Notify,
 }
@@ -108,9 +109,12 @@ impl Closing<'_> {
 
     /// Resolves when new calls belong elsewhere. This node still serves the streams well, so they stay.
     async fn should_redirect(&self) -> Reason {
+        // HTTP/1.1 has no graceful close.
+        let can_move = || self.version.get() == Some(&Version::HTTP_2);
+        let route = || self.route.get().filter(|_| can_move());
         tokio::select! {
             () = not_primary::reconnect_delay(self.rejected) => Reason::NotPrimary,
-            () = rebalance::must_move(self.port.rebalance.subscribe(), self.authority) => Reason::Rebalance,
+            () = rebalance::must_move(self.port.rebalance.subscribe(), route) => Reason::Rebalance,
         }
     }
 
@@ -124,7 +128,7 @@ impl Closing<'_> {
             () = self.generation.closing.cancelled() => Reason::PortClosing,
             _ = port.departures.of(source) => Reason::RelayLeaving,
             () = port.departures.of_node(), if port.serves_member_ports => Reason::MemberLeaving,
-            () = port.bypasses.must_reconnect(|| self.server_name.get().map(String::as_str), source) => Reason::Bypass,
+            () = port.bypasses.must_reconnect(|| self.route.get().map(Route::kind), source) => Reason::Bypass,
         }
     }
 

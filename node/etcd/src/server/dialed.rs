@@ -4,108 +4,88 @@
 //! relay, a load balancer or a forwarded port, the nodes' addresses may be worse or unreachable. So the
 //! list repeats the client's own address. Only that client gets it, so a false one misleads no other.
 
-use std::net::IpAddr;
-
 use http::Request;
 use http::header::HOST;
-use http::uri::{Authority, Uri};
+use http::uri::Authority;
+use standby_core::route::{ETCD_PORT, MEMBER_PORTS, Route, RouteKind};
 use standby_interface::MemberInfo;
 
-/// The ports of a relay that each lead to another node. A node needs only one of them. But where it
-/// stands in for a relay, some network plugins need each port of the Service to have the same number
-/// on both.
-pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
+/// The server that `request` names.
+pub(super) fn requested_route<B>(request: &Request<B>) -> Option<Route> {
+    let in_header = || request.headers().get(HOST)?.to_str().ok();
+    let authority = request.uri().authority().map(Authority::as_str);
+    authority.or_else(in_header).map(Route::parse)
+}
 
-/// The port of the Services for clients, and so of their load balancers.
-const SERVICE_PORT: u16 = 2379;
-
-/// The extension of a request for the member list.
+/// The extension of a request for the member list. It does not hold the connection's route, because a
+/// proxy may carry the requests of several clients on one connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Dialed(Authority);
+pub(crate) struct Dialed(Route);
 
 impl Dialed {
     /// Marks `request`, if it asks for the member list by gRPC or through the gateway.
     pub(super) fn attach<B>(request: &mut Request<B>) {
         let path = request.uri().path();
-        if !path.ends_with("/MemberList") && !path.ends_with("/member/list") {
-            return;
-        }
-        let in_header = || {
-            let host = Authority::try_from(request.headers().get(HOST)?.as_bytes()).ok()?;
-            // Without a port, an HTTP/1.1 client has come through a web proxy, whose scheme is unknown.
-            host.port().is_some().then_some(host)
-        };
-        if let Some(authority) = request.uri().authority().cloned().or_else(in_header) {
-            request.extensions_mut().insert(Self(authority));
+        if (path.ends_with("/MemberList") || path.ends_with("/member/list"))
+            && let Some(route) = requested_route(request)
+        {
+            request.extensions_mut().insert(Self(route));
         }
     }
 
     /// The URLs with which the client keeps its route, separated by commas, in place of `advertised`.
     ///
-    /// Returns `None` if `advertised` is better: the client has dialed a single node, or the node is
+    /// Returns `None` if `advertised` is better: the name is malformed or a single node's, or the node is
     /// standalone.
     ///
-    /// Some older Go clients send no port. The port of the Services is then the best guess. It
-    /// can be wrong, and the host can be a mere name for TLS, so such a client also gets `advertised`.
-    /// On loopback there is no guess: a forwarded port has any number, and a local etcd often has this
-    /// one, and would take the client's writes.
+    /// Some older Go clients send no port. It is known only for the cluster's own Services. At any other
+    /// host, another etcd may have the usual port, and would take the client's writes.
     pub(crate) fn urls(&self, members: &[MemberInfo], advertised: &str) -> Option<String> {
-        let host = self.0.host();
+        let route = &self.0;
+        let host = route.host()?;
         for member in members {
-            let peer: Uri = member.peer_url.parse().ok()?;
-            if peer.host()? == host || names(&self.0, member) {
+            if Route::of_url(&member.peer_url).host()? == host
+                || route.names_node(&member.name, &member.ha_url)
+            {
                 return None;
             }
         }
         let (scheme, _) = advertised.split_once("://")?;
         let url = |port: u16| format!("{scheme}://{host}:{port}");
-        let is_relay = host.split('.').next()?.ends_with("-relay");
-        Some(match self.0.port_u16() {
-            Some(port) if is_relay && MEMBER_PORTS.contains(&port) => {
-                MEMBER_PORTS.map(url).join(",")
-            }
-            Some(port) => url(port),
-            None if is_relay => url(SERVICE_PORT),
-            None if is_loopback(host) => return None,
-            None => format!("{},{advertised}", url(SERVICE_PORT)),
-        })
+        match (route.kind(), route.port()) {
+            (RouteKind::MemberPort, _) => Some(MEMBER_PORTS.map(url).join(",")),
+            (_, Some(port)) => Some(url(port)),
+            (RouteKind::Relay | RouteKind::Service, None) => route
+                .names_service_beside(advertised)
+                .then(|| url(ETCD_PORT)),
+            (RouteKind::Node | RouteKind::Unknown, None) => None,
+        }
     }
-}
-
-fn is_loopback(host: &str) -> bool {
-    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
-}
-
-/// Whether `authority` is the member's URL, its name, or its name in the headless Service.
-pub(super) fn names(authority: &Authority, member: &MemberInfo) -> bool {
-    let advertised = member.ha_url.split_once("://").map(|(_, rest)| rest);
-    let mut labels = authority.host().split('.');
-    advertised == Some(authority.as_str())
-        || (labels.next() == Some(member.name.as_str())
-            && labels.next().is_none_or(|label| label.ends_with("-nodes")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn urls(authority: &'static str, peer_url: &str) -> Option<String> {
+    const READ_WRITE: &str = "https://db-rw.shop.svc:2379";
+    const NODE: &str = "https://db-1.db-nodes.shop.svc:2384";
+    const PEER: &str = "https://[fd00::1]:2380";
+
+    fn urls(authority: &str, peer_url: &str, advertised: &str) -> Option<String> {
         let member = MemberInfo {
             name: "db-1".to_owned(),
             primary: true,
             synchronous: false,
             peer_url: peer_url.to_owned(),
-            client_url: "https://db-rw.shop.svc:2379".to_owned(),
-            ha_url: "https://db-1.db-nodes.shop.svc:2384".to_owned(),
+            client_url: READ_WRITE.to_owned(),
+            ha_url: NODE.to_owned(),
         };
-        Dialed(Authority::from_static(authority)).urls(&[member], "https://db-rw.shop.svc:2379")
+        Dialed(Route::parse(authority)).urls(&[member], advertised)
     }
 
     #[test]
-    fn only_a_shared_address_is_repeated() {
+    fn only_a_well_formed_shared_address_is_repeated() {
         let member_ports = "https://db-relay:2385,https://db-relay:2386,https://db-relay:2387";
-        let with_guess = "https://lb.example.org:2379,https://db-rw.shop.svc:2379";
         for (authority, expected) in [
             ("lb.example.org:443", Some("https://lb.example.org:443")),
             ("user@db-relay:2379", Some("https://db-relay:2379")),
@@ -115,20 +95,38 @@ mod tests {
             ("[fd00::1]:2379", None),
             ("db-1:2379", None),
             ("db-1.example.org:1", Some("https://db-1.example.org:1")),
-            ("db-relay", Some("https://db-relay:2379")),
-            ("lb.example.org", Some(with_guess)),
             ("localhost:12379", Some("https://localhost:12379")),
-            ("localhost", None),
-            ("127.0.0.1", None),
-            ("[::1]", None),
+            ("a,b:2379", None),
         ] {
-            let urls = urls(authority, "https://[fd00::1]:2380");
+            let urls = urls(authority, PEER, READ_WRITE);
             assert_eq!(urls.as_deref(), expected, "{authority}");
         }
     }
 
     #[test]
+    fn a_port_is_guessed_only_for_the_clusters_own_services() {
+        for (host, is_own) in [
+            ("db-relay", true),
+            ("db-ha.shop", true),
+            ("db-relay.shop.svc.cluster.local.", true),
+            ("db-relay.other.svc", false),
+            ("db-rw.shop.example.org", false),
+            ("other-relay", false),
+            ("lb.example.org", false),
+            ("localhost", false),
+            ("[::1]", false),
+            // This replaces the authority of Go's client 3.5.0.
+            ("x", false),
+        ] {
+            for advertised in [READ_WRITE, NODE] {
+                let expected = is_own.then(|| format!("https://{host}:2379"));
+                assert_eq!(urls(host, PEER, advertised), expected, "{host}");
+            }
+        }
+    }
+
+    #[test]
     fn a_standalone_node_keeps_its_advertised_urls() {
-        assert_eq!(urls("lb.example.org:443", ""), None);
+        assert_eq!(urls("lb.example.org:443", "", READ_WRITE), None);
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 use rustls::server::Acceptor;
 use socket2::{SockRef, TcpKeepalive};
+use standby_core::route::Route;
 use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
 use standby_interface::tls::{Expected, TLS_HANDSHAKE, Trust};
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
@@ -122,7 +123,7 @@ impl EndpointTls {
         };
         let stream = timeout_at(deadline, handshakes.run(accept)).await??;
         let (_, session) = stream.get_ref();
-        let server_name = session.server_name().map(str::to_owned);
+        let route = session.server_name().map(Route::parse);
         let chain = session.peer_certificates().map(<[_]>::to_vec);
         let peer = chain
             .as_ref()
@@ -138,7 +139,7 @@ impl EndpointTls {
         Ok(Established {
             stream,
             peer,
-            server_name,
+            route,
         })
     }
 }
@@ -148,8 +149,8 @@ pub(super) struct Established {
     pub stream: Box<dyn Stream>,
     /// Whom the client's certificate names.
     pub peer: Option<Peer>,
-    /// The server that the client asked for.
-    pub server_name: Option<String>,
+    /// The server name that the client asked for.
+    pub route: Option<Route>,
 }
 
 impl Established {
@@ -157,7 +158,7 @@ impl Established {
         Self {
             stream,
             peer: None,
-            server_name: None,
+            route: None,
         }
     }
 }

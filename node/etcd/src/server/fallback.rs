@@ -7,8 +7,7 @@
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use http::Request;
-use http::header::HOST;
+use standby_core::route::Route;
 use standby_interface::{Bypasses, Role, RoleInfo};
 use tokio::sync::watch;
 use tokio_util::task::task_tracker::TaskTrackerToken;
@@ -44,21 +43,15 @@ impl<S> FallbackRoute<S> {
         }
     }
 
-    /// The service that takes a request for `server_name` in place of the port's own.
-    pub fn service(&self, server_name: Option<&String>) -> Option<&S> {
+    /// The service that takes a request by `route` in place of the port's own.
+    pub fn service(&self, route: Option<&Route>) -> Option<&S> {
         let fallback = self.fallback.get()?;
         let is_follower = || fallback.role.borrow().role == Role::Follower;
         let bypass = self.bypass.get_or_init(|| {
             let stands_in =
-                is_follower() && fallback.bypasses.is_bypass(server_name?, self.source?);
+                is_follower() && fallback.bypasses.is_bypass(route?.kind(), self.source?);
             stands_in.then(|| fallback.close_signals.current().connections.token())
         });
         (bypass.is_some() && is_follower()).then_some(&fallback.service)
     }
-}
-
-/// The server that `request` names. Java's TLS sends no name that lacks a dot.
-pub(super) fn requested_host<B>(request: &Request<B>) -> Option<&str> {
-    let in_header = || request.headers().get(HOST)?.to_str().ok();
-    request.uri().host().or_else(in_header)
 }

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::net::SocketAddr;
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -19,7 +19,7 @@ use standby_diagnosis::top::Top;
 use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
 use standby_interface::{ConnectionLimits, ConnectionSlots, Limit, Slot, Stream, rate_limited};
 use tokio::io::AsyncReadExt as _;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -29,31 +29,33 @@ use super::authority::LenientAuthority;
 use super::closing::{Closing, PortSignals};
 use super::coalesce::Coalescing;
 use super::connections::{CloseSignals, Generation};
+use super::dialed::requested_route;
 use super::dispatch::is_grpc;
 use super::endpoint::Established;
-use super::fallback::{FallbackRoute, SharedFallback, requested_host};
+use super::fallback::{FallbackRoute, SharedFallback};
 use super::half_close::HalfClose;
 use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
-use crate::call::{self, CONGESTION_POLL, Call, CallKind, Outbound};
+use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
 use crate::gateway::Gateway;
 use crate::limits::{
-    ACCEPT_RETRY_MS, CLOSE_GRACE_MS, FRAME_BYTES, H2_CONNECTION_WINDOW_BYTES,
+    ACCEPT_RETRY_MS, CLOSE_GRACE_MS, FRAME_BYTES, H2_CONNECTION_WINDOW_BYTES, H2_HEADERS_BYTES_MAX,
     H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX,
     H2_STREAM_WINDOW_BYTES,
 };
 use crate::listing::ListingBody;
-use crate::memory::{Memory, Pressure};
+use crate::memory::{Admission, Memory, Pressure, Stage};
 use crate::state::ReadView;
 
-/// The connections without a place that are held, at a few KiB each. As many again are held for a second.
-const HELD_MAX: usize = 1_024;
-/// For how long. Their retries compete with new clients, so it is long. gRPC clients give up after 20 s.
+/// For how long a connection is held. Its client's next one competes with newcomers, so it is long.
 const HOLD: Duration = Duration::from_mins(10);
 const HOLD_POLL: Duration = Duration::from_secs(1);
+const WAIT_POLL: Duration = Duration::from_millis(10);
+/// Paces the clients that redial as soon as their connection is closed.
+const CLOSE_PAUSE: Duration = Duration::from_millis(1);
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -65,7 +67,6 @@ pub struct ClientServer {
     slots: ConnectionSlots,
     handshakes: Handshakes,
     memory: Memory,
-    held: Arc<Semaphore>,
     /// The limit on the concurrent streams of an HTTP/2 connection.
     streams_max: Option<u32>,
     pub(super) signals: PortSignals,
@@ -91,7 +92,6 @@ impl ClientServer {
             slots,
             handshakes: Handshakes::default(),
             memory,
-            held: Arc::new(Semaphore::new(2 * HELD_MAX)),
             streams_max: streams_max.into_iter().chain(calls_max).min(),
             signals: PortSignals::default(),
             top: Top::default(),
@@ -136,15 +136,16 @@ impl ClientServer {
             let Some((stream, address)) = accepted else {
                 continue;
             };
-            let Some((shared, slot)) = shutdown.run_until_cancelled(self.admit(address)).await
-            else {
+            let Some(admitted) = shutdown.run_until_cancelled(self.admit(address)).await else {
                 break;
             };
-            let Some(shared) = shared else {
-                // A permit returns within a second or two, so this only paces the closings.
-                let held = Arc::clone(&self.held).acquire_owned().await;
-                tokio::spawn(self.clone().hold(stream, slot, held));
-                continue;
+            let (shared, slot) = match admitted {
+                (Admission::Serve, shared, slot) => (shared, slot),
+                (Admission::Hold, _, slot) => {
+                    tokio::spawn(hold(self.memory.clone(), stream, slot));
+                    continue;
+                }
+                _ => continue,
             };
             let connection = Connection {
                 shared,
@@ -178,41 +179,26 @@ impl ClientServer {
         }
     }
 
-    /// Waits until an accepted connection has a slot, and memory unless it gets no place. Further ones wait
-    /// in the kernel's accept queue meanwhile.
-    async fn admit(&self, address: Option<SocketAddr>) -> (Option<Arc<call::Connection>>, Slot) {
+    /// Waits for the decision on an accepted connection. Further ones wait in the kernel's accept queue.
+    async fn admit(&self, address: Option<SocketAddr>) -> (Admission, Arc<call::Connection>, Slot) {
         let connection = call::Connection::of_client(&self.memory);
         let source = address.as_ref().map(SocketAddr::ip);
         if let Some(source) = source {
             connection.account.address.get_or_init(|| source);
         }
-        let has_place = connection.account.take_place();
-        let delay = self.memory.accept_delay();
-        if !has_place || delay.is_some() || !connection.fits() {
+        let mut admission = connection.account.admit(Stage::Accepted(Duration::ZERO));
+        if admission != Admission::Serve {
             Limit::Connections.record(address);
         }
-        if let Some(delay) = delay {
-            tokio::time::sleep(delay).await;
+        let start = Instant::now();
+        while admission == Admission::Wait {
+            tokio::time::sleep(WAIT_POLL).await;
+            admission = connection.account.admit(Stage::Accepted(start.elapsed()));
         }
-        while has_place && !connection.fits() {
-            tokio::time::sleep(CONGESTION_POLL).await;
+        if admission == Admission::Close {
+            tokio::time::sleep(CLOSE_PAUSE).await;
         }
-        let slot = self.slots.acquire(source).await;
-        (has_place.then_some(connection), slot)
-    }
-
-    /// Keeps a client from trying again until the shortage has ended, or it closes the connection.
-    async fn hold(self, mut stream: Box<dyn Stream>, slot: Slot, _held: impl Send) {
-        let is_brief = self.held.available_permits() < HELD_MAX;
-        let time = if is_brief { HOLD_POLL } else { HOLD };
-        let (end, mut discarded) = (Instant::now() + time, [0; 256]);
-        while self.memory.pressure() >= Pressure::Short && Instant::now() < end {
-            let read = timeout(HOLD_POLL, stream.read(&mut discarded));
-            let read = slot.eviction().run_until_cancelled_owned(read).await;
-            if matches!(read, None | Some(Ok(Ok(0) | Err(_)))) {
-                return;
-            }
-        }
+        (admission, connection, self.slots.acquire(source).await)
     }
 
     /// Closes all current connections: sends GOAWAY, waits a grace period for in-flight requests,
@@ -226,6 +212,18 @@ impl ClientServer {
         let _ = timeout(limit, generation.connections.wait()).await;
         generation.closed.cancel();
         generation.connections.wait().await;
+    }
+}
+
+/// Keeps a client from trying again until the shortage has ended, or it closes the connection.
+async fn hold(memory: Memory, mut stream: Box<dyn Stream>, slot: Slot) {
+    let (_held, end, mut discarded) = (memory.count_held(), Instant::now() + HOLD, [0; 256]);
+    while memory.pressure() >= Pressure::Short && Instant::now() < end {
+        let read = timeout(HOLD_POLL, stream.read(&mut discarded));
+        let read = slot.eviction().run_until_cancelled_owned(read).await;
+        if matches!(read, None | Some(Ok(Ok(0) | Err(_)))) {
+            return;
+        }
     }
 }
 
@@ -281,19 +279,15 @@ impl<S: Handler> Connection<S> {
         let service = self.service;
         let peer_ip = self.address.map(|address| address.ip());
         let fallback = FallbackRoute::new(self.fallback, peer_ip);
-        let server_name = &established
-            .server_name
-            .map_or_else(OnceLock::new, OnceLock::from);
+        let route = &established.route.map_or_else(OnceLock::new, OnceLock::from);
         let slot = Arc::new(self.slot);
         if peer.is_some() {
             slot.identify();
         }
         let slot = &slot;
-        let first_request = Once::new();
+        let version = &OnceLock::new();
         let rejected = Arc::new(Notify::new());
         let on_reject = Arc::clone(&rejected);
-        let authority = Arc::new(OnceLock::new());
-        let first_authority = Arc::clone(&authority);
         let shared = self.shared;
         let calls = Arc::clone(&shared);
         let address = self
@@ -302,24 +296,23 @@ impl<S: Handler> Connection<S> {
         let source = || self.server.top.source(address);
         let io = shared.source.get_or_init(source).meter(established.stream);
         let handler = hyper::service::service_fn(move |request: Request<Incoming>| {
-            first_request.call_once(|| {
+            version.get_or_init(|| {
                 slot.identify();
-                if let Some(host) = requested_host(&request) {
-                    server_name.get_or_init(|| host.to_owned());
+                // Java's TLS sends no name that lacks a dot.
+                if let Some(requested) = requested_route(&request) {
+                    route.get_or_init(|| requested);
                 }
                 if request.version() < Version::HTTP_2 {
                     calls.evictable_slot.get_or_init(|| Arc::downgrade(slot));
                 }
+                request.version()
             });
-            if let Some(named) = request.uri().authority() {
-                first_authority.get_or_init(|| named.clone());
-            }
             let mut request = request.map(Body::new);
             if let Some(peer) = &peer {
                 peer.attach(&mut request);
             }
             Dialed::attach(&mut request);
-            let service = fallback.service(server_name.get()).unwrap_or(&service);
+            let service = fallback.service(route.get()).unwrap_or(&service);
             respond(service, &calls, request, Arc::clone(&on_reject))
         });
         let io = call::Throttled::new(crate::metrics::count_traffic(HalfClose::new(io)), &shared);
@@ -336,8 +329,8 @@ impl<S: Handler> Connection<S> {
             connection: &shared,
             address: self.address,
             eviction: slot.eviction(),
-            server_name,
-            authority: &authority,
+            route,
+            version,
             rejected: &rejected,
         };
         if let Err(error) = closing
@@ -422,6 +415,7 @@ fn http_settings(streams_max: Option<u32>) -> Builder<TokioExecutor> {
         .initial_stream_window_size(H2_STREAM_WINDOW_BYTES)
         .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(streams_max)
+        .max_header_list_size(H2_HEADERS_BYTES_MAX)
         .max_pending_accept_reset_streams(Some(H2_RESETS_PENDING_MAX))
         // h2 counts these over a connection's whole life, which may be months.
         .max_local_error_reset_streams(None)

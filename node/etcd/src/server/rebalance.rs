@@ -1,14 +1,11 @@
 //! Moves the clients of the HA port from the primary to a follower, where they survive a failover.
 
-use std::sync::OnceLock;
 use std::time::Duration;
 
-use http::uri::Authority;
+use standby_core::route::Route;
 use standby_interface::{MemberInfo, Role, RoleInfo};
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use super::dialed::names;
 
 /// Sends the members to `rebalance` once in each view in which this node has served with a standby
 /// for `stable_for`. Clients that stayed would fail with this node.
@@ -35,20 +32,18 @@ pub(super) async fn rebalance_when_stable(
     }
 }
 
-/// Resolves when a connection should get a GOAWAY, by the `authority` of its first request. A client
-/// that names a node would only come back. HTTP/1.1 has no authority here, and no graceful close.
-pub(super) async fn must_move(
+/// Resolves when the connection with this `route` should get a GOAWAY. A client that names a node would
+/// only come back.
+pub(super) async fn must_move<'a>(
     mut rebalance: watch::Receiver<Vec<MemberInfo>>,
-    authority: &OnceLock<Authority>,
+    route: impl Fn() -> Option<&'a Route>,
 ) {
     while rebalance.changed().await.is_ok() {
-        let is_shared = |authority| {
-            !rebalance
-                .borrow()
-                .iter()
-                .any(|member| names(authority, member))
+        let is_shared = |route: &Route| {
+            let is_named = |member: &MemberInfo| route.names_node(&member.name, &member.ha_url);
+            !rebalance.borrow().iter().any(is_named)
         };
-        if authority.get().is_some_and(is_shared) {
+        if route().is_some_and(is_shared) {
             return;
         }
     }

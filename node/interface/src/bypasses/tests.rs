@@ -1,4 +1,5 @@
 use futures::future::join_all;
+use standby_core::route::Route;
 
 use super::*;
 
@@ -24,7 +25,7 @@ async fn a_crowd_returns_to_its_relay_gradually() {
     let bypasses = started(&["a"]);
     let client = async |_| {
         bypasses
-            .must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok())
+            .must_reconnect(|| Some(RouteKind::Relay), "10.0.0.2".parse().ok())
             .await;
         tokio::time::Instant::now()
     };
@@ -52,8 +53,12 @@ async fn only_clients_that_named_the_relay_and_bypassed_it_reconnect() {
         (Some("db-rw.my-relay.svc"), "10.0.0.3"),
         (None, "10.0.0.3"),
     ];
-    let clients =
-        clients.map(|(name, source)| bypasses.must_reconnect(move || name, source.parse().ok()));
+    let clients = clients.map(|(name, source)| {
+        bypasses.must_reconnect(
+            move || name.map(|name| Route::parse(name).kind()),
+            source.parse().ok(),
+        )
+    });
     set(&bypasses, &["b"]);
     sleep(2 * SERVICE_DELAY).await;
     let reconnects = join_all(clients.map(leaves_soon)).await;
@@ -63,7 +68,8 @@ async fn only_clients_that_named_the_relay_and_bypassed_it_reconnect() {
 #[tokio::test(start_paused = true)]
 async fn clients_reconnect_only_after_a_relay_has_returned_to_the_service() {
     let bypasses = started(&["a"]);
-    let client = || Box::pin(bypasses.must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok()));
+    let client =
+        || Box::pin(bypasses.must_reconnect(|| Some(RouteKind::Relay), "10.0.0.2".parse().ok()));
     let mut early = client();
     set(&bypasses, &["a", "b"]);
     sleep(2 * SERVICE_DELAY).await;
@@ -84,7 +90,7 @@ async fn a_client_of_a_late_service_reconnects_unless_a_relay_is_still_missing()
         let bypasses = started(&["a", "b"]);
         set(&bypasses, still_missing);
         sleep(2 * SERVICE_DELAY).await;
-        let client = bypasses.must_reconnect(|| Some("db-relay"), "10.0.0.2".parse().ok());
+        let client = bypasses.must_reconnect(|| Some(RouteKind::Relay), "10.0.0.2".parse().ok());
         sleep(SERVICE_UPDATE_MAX).await;
         assert_eq!(leaves_soon(client).await, reconnects);
     }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rustls::ServerConnection;
+use standby_core::route::{Route, RouteKind};
 use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
 use standby_interface::tls::{Expected, Trust, log_failed_handshake, warn_of_mismatch};
 use standby_interface::{
@@ -58,8 +59,8 @@ struct Accepted {
 /// A connection after its TLS handshake, if it had one.
 struct Established {
     stream: Box<dyn Stream>,
-    /// The server that the client asked for.
-    server_name: Option<String>,
+    /// According to the server name that the client asked for.
+    route: Option<RouteKind>,
 }
 
 impl Acceptor {
@@ -75,14 +76,10 @@ impl Acceptor {
                 let peer = address.map_or("unix".to_owned(), |address| address.to_string());
                 let source = address.as_ref().map(SocketAddr::ip);
                 let flags = accepted.flags.clone();
-                let Some(Established {
-                    stream,
-                    server_name,
-                }) = accepted.handshake(&slot).await
-                else {
+                let Some(Established { stream, route }) = accepted.handshake(&slot).await else {
                     return;
                 };
-                let relay_returns = bypasses.must_reconnect(|| server_name.as_deref(), source);
+                let relay_returns = bypasses.must_reconnect(|| route, source);
                 let connection =
                     server.serve_connection(stream, access, peer, &slot, flags.in_transaction);
                 let mut connection = pin!(connection);
@@ -198,7 +195,7 @@ impl Accepted {
         let Some(tls) = self.tls else {
             return Some(Established {
                 stream: self.stream,
-                server_name: None,
+                route: None,
             });
         };
         let limit = |tls: &mut ServerConnection| tls.set_buffer_limit(Some(TLS_BUFFER_BYTES));
@@ -212,7 +209,7 @@ impl Accepted {
         match slot.eviction().run_until_cancelled(handshake).await? {
             Ok(Ok(stream)) => {
                 let (_, session) = stream.get_ref();
-                let server_name = session.server_name().map(str::to_owned);
+                let route = session.server_name().map(|name| Route::parse(name).kind());
                 let stream: Box<dyn Stream> = match session.peer_certificates().map(<[_]>::to_vec) {
                     Some(chain) => {
                         slot.identify();
@@ -220,10 +217,7 @@ impl Accepted {
                     }
                     None => Box::new(stream),
                 };
-                return Some(Established {
-                    stream,
-                    server_name,
-                });
+                return Some(Established { stream, route });
             }
             Ok(Err(error)) => log_failed_handshake(self.address, &error),
             Err(elapsed) => log_failed_handshake(self.address, &elapsed.into()),

@@ -4,6 +4,7 @@
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{Interface, ServiceTemplate, addresses};
+use standby_core::route;
 
 use super::meta;
 use crate::spec::validate::ValidatedCluster;
@@ -25,22 +26,17 @@ pub enum Access {
 impl Access {
     /// All variants.
     pub const ALL: [Self; 3] = [Self::ReadWrite, Self::ReadOnly, Self::Read];
-
-    /// The suffix of the Service's name.
-    #[must_use]
-    pub fn suffix(self) -> &'static str {
-        match self {
-            Self::ReadWrite => "rw",
-            Self::ReadOnly => "ro",
-            Self::Read => "r",
-        }
-    }
 }
 
 /// The name of a cluster's Service.
 #[must_use]
 pub fn name(cluster: &str, access: Access) -> String {
-    format!("{cluster}-{}", access.suffix())
+    let suffix = match access {
+        Access::ReadWrite => route::SUFFIX_READ_WRITE,
+        Access::ReadOnly => route::SUFFIX_READ_ONLY,
+        Access::Read => route::SUFFIX_READ,
+    };
+    format!("{cluster}{suffix}")
 }
 
 /// The port of a cluster's Service, which is also the port of the nodes behind it.

@@ -19,6 +19,7 @@ pub fn usage(level: Pressure, lasting_mib: u64, passing_mib: u64) -> Usage {
         lasting: lasting_mib * MIB,
         passing: passing_mib * MIB,
         calls: 0,
+        held: 0,
     };
     usage.total = usage.threshold(level) + MIB;
     usage
@@ -59,7 +60,6 @@ fn large_holders_are_refused_before_small_ones() {
     use Pressure::{Critical, Full, Short};
     let large = 11 * MIB;
     for (demand, held, level) in [
-        (Demand::Connection, 0, Some(Critical)),
         (TOP_STREAM, 0, Some(Short)),
         (STREAM, 0, Some(Critical)),
         (Demand::Call { count: 9 }, 72 << 10, Some(Short)),
@@ -71,6 +71,8 @@ fn large_holders_are_refused_before_small_ones() {
     ] {
         assert_eq!(refused_from(demand, held, 40, 40), level, "{demand:?}");
     }
+    let fits = LEVELS.map(|level| usage(level, 40, 40).fits_connection());
+    assert_eq!(fits, [true, true, true, false]);
 }
 
 #[test]
@@ -90,7 +92,7 @@ fn an_administrator_reaches_a_node_whose_keys_exceed_their_share() {
         keys: 230 * MIB,
         ..usage(Pressure::Critical, 1, 1)
     };
-    assert!(usage.admits(Demand::Connection, share(0)));
+    assert!(usage.fits_connection());
     assert!(usage.admits(Demand::Call { count: 1 }, share(MIB)));
     assert!(!usage.is_congested());
 }
@@ -118,7 +120,6 @@ fn whatever_stops_a_small_holder_on_an_idle_node_is_an_excess() {
             usage.passing = usage.stalled_max();
             usage.calls = usage.stalled_max();
             let demands = [
-                Demand::Connection,
                 STREAM,
                 Demand::Call { count: 9 },
                 Demand::Request { bytes: MIB },
@@ -127,7 +128,8 @@ fn whatever_stops_a_small_holder_on_an_idle_node_is_an_excess() {
                 .iter()
                 .all(|demand| usage.admits(*demand, share(MIB)));
             assert!(
-                (is_admitted && !usage.is_congested()) || usage.excess() > MIB,
+                (is_admitted && usage.fits_connection() && !usage.is_congested())
+                    || usage.excess() > MIB,
                 "{usage:?}"
             );
         }
@@ -136,12 +138,7 @@ fn whatever_stops_a_small_holder_on_an_idle_node_is_an_excess() {
 
 #[test]
 fn only_calls_that_fill_the_memory_delay_new_connections() {
-    let delays = |passing_mib| {
-        LEVELS.map(|level| {
-            usage(level, 40, passing_mib)
-                .accept_delay()
-                .map_or(0, |delay| delay.as_millis())
-        })
-    };
+    let delays =
+        |passing_mib| LEVELS.map(|level| usage(level, 40, passing_mib).accept_delay().as_millis());
     assert_eq!((delays(1), delays(40)), ([0; 4], [0, 10, 100, 100]));
 }

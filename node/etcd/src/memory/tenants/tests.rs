@@ -1,5 +1,7 @@
+use std::time::Duration;
+
 use super::*;
-use crate::memory::{Account, Charge, Memory};
+use crate::memory::{Account, Admission, Charge, Memory, Stage};
 
 const MIB: u64 = 1 << 20;
 
@@ -7,7 +9,7 @@ const MIB: u64 = 1 << 20;
 fn connect(memory: &Memory, tenant: Option<&str>) -> Option<(Arc<Account>, Charge)> {
     let account = memory.open_account();
     let buffers = account.charge(Purpose::Connection, MEMORY_CONNECTION_BYTES);
-    let fits = buffers.fits();
+    let fits = account.admit(Stage::Accepted(Duration::ZERO)) == Admission::Serve;
     if let Some(name) = tenant {
         account.assign(name);
     }

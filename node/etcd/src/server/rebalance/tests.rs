@@ -26,9 +26,8 @@ fn only_clients_of_a_shared_address_must_move() {
     ] {
         let (rebalance, asked) = watch::channel(Vec::new());
         rebalance.send_replace(standby(true));
-        let first =
-            authority.map_or_else(OnceLock::new, |text| Authority::from_static(text).into());
-        let moves = must_move(asked, &first).now_or_never().is_some();
+        let route = authority.map(Route::parse);
+        let moves = must_move(asked, || route.as_ref()).now_or_never().is_some();
         assert_eq!(moves, expected, "{authority:?}");
     }
 }

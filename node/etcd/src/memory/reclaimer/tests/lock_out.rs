@@ -8,7 +8,9 @@ use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::*;
-use crate::memory::{Charge, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, Pressure};
+use crate::memory::{
+    Admission, Charge, MEMORY_CALL_BYTES, MEMORY_CONNECTION_BYTES, Pressure, Stage,
+};
 
 const SEEDS: u64 = if cfg!(feature = "system-tests") {
     100
@@ -18,7 +20,7 @@ const SEEDS: u64 = if cfg!(feature = "system-tests") {
 const MIB: u64 = 1 << 20;
 const PASSES_PER_S: u32 = 10;
 const DEADLINE_PASSES: u32 = 3 * PASSES_PER_S;
-/// How long a client waits on a connection that got no place, before it tries again.
+/// How long a client waits on a connection that is held, before it tries again.
 const WAIT_PASSES: u32 = 30 * PASSES_PER_S;
 /// The number of owners. The first few are tenants, and the others only have an address.
 const OWNERS: u8 = 4;
@@ -71,7 +73,7 @@ enum Delay {
     /// It can try again at once.
     Brief,
     /// The listener holds it until the shortage ends, or its time is up.
-    NoPlace,
+    Held,
 }
 
 struct Client {
@@ -113,6 +115,7 @@ struct Node {
     clients: Vec<Client>,
     /// The clients without a connection, each with the passes for which the listener still holds it.
     waiting: Vec<(Kind, u32)>,
+    held: Vec<Arc<()>>,
     wait_passes: u32,
     evictions: usize,
     rng: StdRng,
@@ -127,6 +130,7 @@ impl Node {
             tenants,
             clients: Vec::new(),
             waiting: Vec::new(),
+            held: Vec::new(),
             wait_passes: WAIT_PASSES,
             evictions: 0,
             rng: StdRng::seed_from_u64(seed),
@@ -139,11 +143,15 @@ impl Node {
         let account = self.memory.open_account();
         account.address.set([127, 0, 0, kind.owner].into()).unwrap();
         let buffers = account.charge(Purpose::Connection, MEMORY_CONNECTION_BYTES);
-        if !account.take_place() {
-            return Err(Delay::NoPlace);
+        // The pause for a busy node is over within one pass.
+        let mut admission = account.admit(Stage::Accepted(Duration::ZERO));
+        if admission == Admission::Wait {
+            admission = account.admit(Stage::Accepted(RECLAIM_INTERVAL));
         }
-        if !buffers.fits() {
-            return Err(Delay::Brief);
+        match admission {
+            Admission::Serve => {}
+            Admission::Hold => return Err(Delay::Held),
+            Admission::Wait | Admission::Close => return Err(Delay::Brief),
         }
         if kind.owner < self.tenants {
             account.note_call();
@@ -247,6 +255,8 @@ impl Node {
     }
 
     fn retry_waiting(&mut self) {
+        let held = self.waiting.iter().filter(|(_, passes)| *passes > 0);
+        self.held.truncate(held.count());
         for (kind, passes) in std::mem::take(&mut self.waiting) {
             if passes > 0 && self.memory.pressure() >= Pressure::Short {
                 self.waiting.push((kind, passes - 1));
@@ -255,7 +265,10 @@ impl Node {
             match self.add(kind) {
                 Ok(_) => {}
                 Err(Delay::Brief) => self.waiting.push((kind, 0)),
-                Err(Delay::NoPlace) => self.waiting.push((kind, self.wait_passes)),
+                Err(Delay::Held) => {
+                    self.held.push(self.memory.count_held());
+                    self.waiting.push((kind, self.wait_passes));
+                }
             }
         }
     }
@@ -401,6 +414,23 @@ fn clients_that_reconnect_settle_and_lock_no_other_out() {
 }
 
 #[test]
+fn newcomers_are_served_beside_twice_as_many_clients_of_their_owner_as_fit() {
+    for tenants in [0, 2] {
+        let mut node = Node::new(tenants, 0);
+        node.wait_passes = u32::MAX;
+        node.waiting = vec![(reconnecting(1, ONE_WATCH), 0); 4_500];
+        node.await_calm();
+        assert_eq!(node.evictions_within(5), 0);
+        for _ in 0..10 {
+            let newcomer = node.await_newcomer(healthy(1, ONE_WATCH));
+            node.clients.push(newcomer);
+        }
+        node.await_calm();
+        assert!(node.clients.len() > 1_800, "{}", node.clients.len());
+    }
+}
+
+#[test]
 fn a_tenant_that_is_turned_away_holds_up_one_connection_of_its_address() {
     let mut node = Node::new(2, 0);
     let noisy = reconnecting(1, ONE_WATCH);
@@ -411,10 +441,11 @@ fn a_tenant_that_is_turned_away_holds_up_one_connection_of_its_address() {
     while let Ok(client) = node.arrive(noisy) {
         node.clients.push(client);
     }
-    assert!(matches!(node.arrive(noisy), Err(Delay::NoPlace)));
+    assert!(matches!(node.arrive(noisy), Err(Delay::Held)));
     let neighbor = node.memory.open_account();
     neighbor.address.set([127, 0, 0, 1].into()).unwrap();
-    assert!(neighbor.take_place());
+    let admission = neighbor.admit(Stage::Accepted(Duration::ZERO));
+    assert!(matches!(admission, Admission::Serve | Admission::Wait));
 }
 
 #[test]
@@ -436,7 +467,7 @@ fn a_crowd_that_redials_at_staggered_times_locks_no_other_address_out() {
 }
 
 #[test]
-fn clients_that_fit_need_no_place_while_the_allocator_keeps_the_pressure_up() {
+fn clients_that_fit_need_no_token_while_the_allocator_keeps_the_pressure_up() {
     let mut node = Node::new(0, 0);
     for number in 0..1_200 {
         node.memory.record_sample(98 * MIB);
