@@ -153,7 +153,6 @@ fn scrub(scrub: v1::ScrubReport) -> ScrubReport {
             paused: pass.paused,
         }),
         answered: scrub.answered,
-        last_finished: timestamp(scrub.last_finished_unix),
         last_clean: timestamp(scrub.last_clean_unix),
         findings: scrub.findings.into_iter().map(finding).collect(),
         damage_id: scrub.damage_id,

@@ -9,8 +9,6 @@ pub struct ScrubReport {
     pub pass: Option<ScrubPass>,
     /// The latest requests whose passes have ended.
     pub answered: Vec<String>,
-    /// When the last pass ended, on the node's clock. For display only.
-    pub last_finished: Option<Timestamp>,
     /// When the last pass without findings ended, on the node's clock. For display only.
     pub last_clean: Option<Timestamp>,
     /// The first few damaged files.

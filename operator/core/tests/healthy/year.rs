@@ -56,7 +56,7 @@ impl Healthy {
         let wall = self.wall();
         for volume in self.sim.volumes.values_mut() {
             let scrub = &mut volume.scrub;
-            (scrub.pass, scrub.last_finished, scrub.last_clean) = (None, Some(wall), Some(wall));
+            (scrub.pass, scrub.last_clean) = (None, Some(wall));
             scrub.hash = Some(KvHash {
                 revision,
                 ..KvHash::default()
