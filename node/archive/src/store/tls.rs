@@ -32,9 +32,6 @@ pub fn trusting(ca: Option<&PemFile>, origin: Origin) -> Result<ClientConfig> {
 
 fn public_roots() -> Result<Roots> {
     let mut roots = Roots::default();
-    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
-        let added = roots.add(root.clone(), Origin::User);
-        added.map_err(Error::configuration)?;
-    }
-    Ok(roots)
+    let added = roots.add(webpki_root_certs::TLS_SERVER_ROOT_CERTS, Origin::User);
+    added.map(|_| roots).map_err(Error::configuration)
 }

@@ -42,18 +42,21 @@ pub(super) struct Refusal {
 /// trusted certificate.
 pub(super) fn objections(path: &[X509Certificate<'_>], height: usize, peer: Peer) -> Vec<Cause> {
     let certificate = &path[height];
-    let is_negative = certificate.raw_serial().first() >= Some(&0x80);
-    let is_malformed = certificate.extensions_map().is_err()
-        || certificate.basic_constraints().is_err()
-        || certificate.key_usage().is_err()
-        || certificate.extended_key_usage().is_err()
-        || (is_negative && peer == Peer::Client);
     let extensions = certificate.extensions().iter();
     extensions
         .filter_map(|extension| objection(extension, path, height, peer))
         .chain((height > 0 && !may_issue(certificate)).then_some(Cause::MayNotIssue))
-        .chain(is_malformed.then_some(Cause::Malformed))
+        .chain(is_malformed(certificate, peer).then_some(Cause::Malformed))
         .collect()
+}
+
+pub(super) fn is_malformed(certificate: &X509Certificate<'_>, peer: Peer) -> bool {
+    let has_negative_serial = certificate.raw_serial().first() >= Some(&0x80);
+    certificate.extensions_map().is_err()
+        || certificate.basic_constraints().is_err()
+        || certificate.key_usage().is_err()
+        || certificate.extended_key_usage().is_err()
+        || (has_negative_serial && peer == Peer::Client)
 }
 
 fn objection(

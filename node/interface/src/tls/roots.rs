@@ -47,20 +47,18 @@ impl Roots {
 
     /// Adds the certificates of `file`, and returns their number.
     pub fn add_file(&mut self, file: &PemFile, origin: Origin) -> Result<usize, PemError> {
-        let certificates = file.sections()?;
-        let count = certificates.len();
-        for der in certificates {
-            self.add(der, origin).map_err(|error| file.error(error))?;
-        }
-        Ok(count)
+        let added = self.add(&file.sections()?, origin);
+        added.map_err(|error| file.error(error))
     }
 
-    /// Adds one certificate.
-    pub fn add(&mut self, der: CertificateDer<'static>, origin: Origin) -> Result<(), Error> {
-        let anchor = webpki::anchor_from_trusted_cert(&der).map_err(translate)?;
-        self.anchors.push(anchor.to_owned());
-        self.certificates.push((der, origin));
-        Ok(())
+    /// Adds `certificates`, and returns their number.
+    pub fn add(&mut self, certificates: &[CertificateDer], origin: Origin) -> Result<usize, Error> {
+        for der in certificates {
+            let anchor = webpki::anchor_from_trusted_cert(der).map_err(translate)?;
+            self.anchors.push(anchor.to_owned());
+            self.certificates.push((der.clone().into_owned(), origin));
+        }
+        Ok(certificates.len())
     }
 
     /// The certificates that are marked as CAs, including the expired ones.
@@ -120,7 +118,7 @@ impl Roots {
                 &self.anchors,
                 intermediates,
                 now,
-                AnyUsage,
+                peer,
                 revocation.map(|lists| lists.with_depth(RevocationCheckDepth::EndEntity).build()),
                 Some(&check),
             )?;
@@ -160,9 +158,7 @@ fn check_path<'a>(
 }
 
 /// Leaves the usages to [`objections`], because webpki does not know `anyExtendedKeyUsage`.
-struct AnyUsage;
-
-impl ExtendedKeyUsageValidator for AnyUsage {
+impl ExtendedKeyUsageValidator for Peer {
     fn validate(&self, mut usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         usages.try_for_each(|usage| usage.map(drop))
     }

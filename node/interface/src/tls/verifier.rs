@@ -12,7 +12,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certific
 
 use super::certificate::{dns_names, has_expired, is_version_1, parse};
 use super::lenient::LenientLeaf;
-use super::path::Peer;
+use super::path::{Peer, is_malformed};
 use super::pem::{NO_CERTIFICATE, PemError, PemFile};
 use super::provider::ALGORITHMS;
 use super::roots::{Origin, Roots};
@@ -164,9 +164,13 @@ impl ClientVerifier {
         // A client's certificate of version 1 counts as a CA, and must not outlive its revocation.
         let is_old = is_version_1(&parse(root)?) || is_version_1(&parse(&chain[0])?);
         let presented = chain.iter().map(AsRef::as_ref);
-        for certificate in presented.chain(is_old.then_some(root)) {
-            if self.is_revoked(&parse(certificate)?) {
+        for der in presented.chain(is_old.then_some(root)) {
+            let certificate = parse(der)?;
+            if self.is_revoked(&certificate) {
                 return Err(CertificateError::Revoked.into());
+            } else if is_malformed(&certificate, self.peer) {
+                // Go also refuses a certificate that the path does not need.
+                return Err(CertificateError::BadEncoding.into());
             }
         }
         let Some(hostnames) = &self.hostnames else {

@@ -130,8 +130,9 @@ fn only_a_server_certificate_that_is_trusted_itself_may_be_nameless() {
 #[test]
 fn every_public_root_may_issue_for_servers() {
     let leaf = der(&Ca::new("ca").issue(1, "server", &["server"]));
-    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
-        Roots::default().add(root.clone(), Origin::User).unwrap();
+    let roots = webpki_root_certs::TLS_SERVER_ROOT_CERTS;
+    Roots::default().add(roots, Origin::User).unwrap();
+    for root in roots {
         let path = [parse(&leaf).unwrap(), parse(root).unwrap()];
         let subject = path[1].subject();
         assert_eq!(objections(&path, 1, Peer::Server), [], "{subject}");
