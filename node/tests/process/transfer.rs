@@ -4,6 +4,7 @@ mod damaged;
 mod etcd_snapshot;
 mod late_blobs;
 mod old_site;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
