@@ -142,8 +142,8 @@ impl Account {
         let (pool, usage) = (&self.pool, self.pool.check());
         let owner = (self.owner(), pool.ranking.lock().is_large(self.owner()));
         let admission = (pool.gate.lock()).admit(usage, stage, owner, &mut self.has_token.lock());
-        let is_coming = matches!(admission, Admission::Serve | Admission::Wait);
-        if is_coming && usage.is_some_and(|usage| usage.excess() > 0) {
+        // A held socket takes memory too. If a newcomer caused that eviction, the next ones would pass for redials.
+        if admission != Admission::Close && usage.is_some_and(|usage| usage.excess() > 0) {
             pool.is_wanted.store(true, Relaxed);
         }
         admission

@@ -54,8 +54,8 @@ use crate::state::ReadView;
 const HOLD: Duration = Duration::from_mins(10);
 const HOLD_POLL: Duration = Duration::from_secs(1);
 const WAIT_POLL: Duration = Duration::from_millis(10);
-/// Paces the clients that redial as soon as their connection is closed.
-const CLOSE_PAUSE: Duration = Duration::from_millis(1);
+/// Paces the clients that redial as soon as their connection is closed. It ends at Tokio's next millisecond.
+const CLOSE_PAUSE: Duration = Duration::from_micros(100);
 
 /// The ALPN protocols that the TLS configuration must offer for gRPC and HTTP/1.1 clients.
 pub const ALPN_PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
