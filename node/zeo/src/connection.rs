@@ -45,8 +45,8 @@ use crate::errors::Failure;
 use crate::event_log::Severity;
 use crate::invalidations::{Mailbox, Subscription};
 use crate::limits::{
-    BACKGROUND_CALLS_MAX, BATCH_ITEMS, FINISHES_MAX, INVALIDATION_DELAY, LAST_REPLIES_TIMEOUT,
-    MESSAGE_BYTES_MAX, UNREGISTERED_MESSAGE_BYTES_MAX,
+    BACKGROUND_CALLS_MAX, BATCH_ITEMS, FINISHES_MAX, ID_BYTES_MAX, INVALIDATION_DELAY,
+    LAST_REPLIES_TIMEOUT, MESSAGE_BYTES_MAX, UNREGISTERED_MESSAGE_BYTES_MAX,
 };
 use crate::shared::Shared;
 use crate::term::{Participant, TIMED_OUT, Term};
@@ -266,6 +266,14 @@ impl Connection {
         if self.subscription.is_none() && method != b"register" {
             return Err(Failure::Protocol(format!(
                 "{} was called before register",
+                args.method()
+            )));
+        }
+        let transaction = (method == b"tpc_begin").then(|| args.value(0));
+        let mut ids = transaction.into_iter().chain([&call.id]);
+        if ids.any(|id| id.weight() > ID_BYTES_MAX) {
+            return Err(Failure::Protocol(format!(
+                "{} has an ID that takes more than {ID_BYTES_MAX} bytes",
                 args.method()
             )));
         }

@@ -20,6 +20,7 @@ use standby_interface::{
 use standby_store::disk::disk_space;
 use standby_store::engine::FjallOptions;
 use standby_store::scrub::Scrubbable;
+use standby_zeo_store::limits::RECORD_COST_BYTES;
 use standby_zeo_store::{Directory, HOT_KEYS_FROM, Reader, StoreOptions, ZeoState};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -226,6 +227,8 @@ fn open_store(
     let store = StoreOptions {
         cache_bytes: shares.store_cache,
         record_bytes_max: shares.copied_record_max(),
+        checkpoint_records: shares.checkpoint_records(),
+        step_bytes: shares.checkpoint_records() as u64 * RECORD_COST_BYTES,
         file_bytes: StoreOptions::record_file_bytes(disk.total_bytes),
         fast_recovery: options.recovery == Recovery::Fast,
         on_damage: Some(Arc::new(move |damage| report_damage(damage))),

@@ -15,6 +15,9 @@ pub const CONNECTIONS_MAX: usize = 10_000;
 pub const MESSAGE_BYTES_MAX: usize = RECORD_BYTES_MAX + MIB;
 /// The size of a message before `register` has succeeded.
 pub const UNREGISTERED_MESSAGE_BYTES_MAX: usize = 64 * KIB;
+/// The memory of the ID of a message or a transaction, which is kept after the message. Clients use a
+/// number, or an oid with a tid.
+pub const ID_BYTES_MAX: usize = KIB;
 /// The size of one blob.
 pub const BLOB_BYTES_MAX: u64 = 1 << 40;
 /// The size of each of a transaction's user, description and extension, as in `Data.fs`.
@@ -30,10 +33,12 @@ pub const LABEL_CHARS_MAX: usize = 200;
 
 /// Votes of one transaction. After this many, a stock client finishes despite its conflicts.
 pub const VOTES_MAX: u32 = 9;
-/// Conflicts that one vote hands to the client; more fail the transaction.
+/// Conflicts that one vote may find; more fail the transaction.
 pub const CONFLICTS_MAX: usize = 100_000;
 /// The size of the records in those conflicts, unless there is only one.
 pub const CONFLICT_BYTES_MAX: usize = 64 * MIB;
+/// The memory of a conflict in a vote's reply, without its record.
+pub const CONFLICT_OVERHEAD_BYTES: usize = 400;
 /// A transaction that writes more objects merges its conflicts before it takes the commit lock.
 pub const LOCKED_MERGES_MAX: usize = 256;
 /// How long a vote merges under the commit lock. It leaves the remaining conflicts to the client.

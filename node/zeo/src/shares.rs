@@ -5,6 +5,7 @@
 
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::limits::ENGINE_MEMTABLE_BYTES;
+use standby_zeo_store::limits::CHECKPOINT_RECORDS;
 
 /// The memory limit that is assumed if neither a flag nor a cgroup sets one.
 const DEFAULT_LIMIT_BYTES: u64 = 2 << 30;
@@ -13,6 +14,9 @@ const DEFAULT_LIMIT_BYTES: u64 = 2 << 30;
 /// a relay takes their retransmissions for a lost connection.
 const RECEIVE_BUFFER_BYTES_MIN: u64 = 64 << 10;
 const RECEIVE_BUFFER_BYTES_MAX: u64 = 192 << 10;
+/// A checkpoint starts after as many records as the limit divided by this. Five times as many may pile up,
+/// and each is in memory several times while it is stored.
+const CHECKPOINT_RECORDS_DIVISOR: u64 = 32 << 10;
 
 /// The shares of one limit, in bytes. Connections and replication have theirs in common with etcd.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +59,8 @@ impl ZeoShares {
         Self::divide(assumed, limit.is_some())
     }
 
-    /// The largest record that a client may store. It is in memory more than three times meanwhile.
+    /// The largest record that a client may store. It is in memory more than three times meanwhile. A pack
+    /// may take as much to find the references of a record.
     #[must_use]
     pub const fn stored_record_max(&self) -> u64 {
         self.part_of_limit(4)
@@ -72,6 +77,13 @@ impl ZeoShares {
     #[must_use]
     pub const fn copied_record_max(&self) -> u64 {
         self.part_of_limit(2)
+    }
+
+    /// The number of records after which a checkpoint starts, and that a large commit applies in one step.
+    #[must_use]
+    pub fn checkpoint_records(&self) -> usize {
+        let fitting = usize::try_from(self.part_of_limit(CHECKPOINT_RECORDS_DIVISOR));
+        fitting.unwrap_or(usize::MAX).min(CHECKPOINT_RECORDS)
     }
 
     const fn part_of_limit(&self, divisor: u64) -> u64 {

@@ -73,6 +73,9 @@ pub enum RecordError {
     /// The zlib stream inflates past the limit.
     #[error("the compressed record inflates to more than {INFLATED_BYTES_MAX} bytes")]
     TooLarge,
+    /// The scan would take more than this many bytes.
+    #[error("the record has too many values to scan in {0} bytes of memory")]
+    TooManyValues(usize),
     /// A persistent ID in none of ZODB's formats.
     #[error("the record has a persistent reference in an unknown format")]
     Reference,

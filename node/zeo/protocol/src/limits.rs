@@ -27,11 +27,17 @@ pub const EXTENSION_BYTES_MAX: usize = u16::MAX as usize;
 /// The largest size to which a compressed record is inflated.
 pub const INFLATED_BYTES_MAX: usize = 256 << 20;
 
-/// How much of a compressed record is inflated to find its class.
+/// How much of a compressed record is inflated at a time to find its references.
+pub(crate) const INFLATE_STEP_BYTES: usize = 64 << 10;
+
+/// How much of a record is read to find its class.
 pub(crate) const CLASS_BYTES_MAX: usize = 4096;
 
-/// The most entries in each of the reference scanner's stack, marks and memo.
-pub const SCAN_ENTRIES_MAX: usize = 1 << 24;
+/// The most memory that finding a record's references may take.
+pub const SCAN_BYTES_MAX: usize = 512 << 20;
+
+/// The entries in a page of the reference scanner's memo.
+pub(crate) const MEMO_PAGE_ENTRIES: usize = 1 << 10;
 
 /// The largest BTrees leaf that the server merges, without compression.
 pub const LEAF_BYTES_MAX: usize = 256 << 10;
@@ -60,7 +66,7 @@ pub(crate) const DISPLAY_ITEMS_MAX: usize = 80;
 /// The largest object record.
 pub const RECORD_BYTES_MAX: usize = 256 << 20;
 
-/// The most objects that one transaction writes or checks. Each takes about 120 bytes in the server.
+/// The most objects that one transaction writes or checks. Each takes up to 120 bytes in the server.
 pub const TRANSACTION_OBJECTS_MAX: usize = 5_000_000;
 
 /// The highest object ID that a client may store, so that one bad ID cannot exhaust the counter.

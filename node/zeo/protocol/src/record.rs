@@ -7,9 +7,10 @@ use std::borrow::Cow;
 use std::io::Read;
 
 use bytes::{Bytes, BytesMut};
+use flate2::bufread::ZlibDecoder;
 
 pub use self::leaf::{is_btrees, resolve_leaf};
-use crate::limits::{CLASS_BYTES_MAX, INFLATED_BYTES_MAX};
+use crate::limits::{CLASS_BYTES_MAX, INFLATED_BYTES_MAX, SCAN_BYTES_MAX};
 use crate::pickle::{Op, Ops};
 use crate::{Encoding, Oid, RecordError};
 
@@ -18,7 +19,20 @@ use crate::{Encoding, Oid, RecordError};
 ///
 /// After an error the references are unknown, whatever was reported before it.
 pub fn references(data: &[u8], found: impl FnMut(Oid)) -> Result<(), RecordError> {
-    scan::references(&decompress(data)?, found)
+    references_within(data, SCAN_BYTES_MAX, found)
+}
+
+/// Like [`references`], but fails if it would take more than `bytes_max` of memory besides the record.
+pub fn references_within(
+    data: &[u8],
+    bytes_max: usize,
+    found: impl FnMut(Oid),
+) -> Result<(), RecordError> {
+    let scanner = scan::Scanner::new(bytes_max.min(SCAN_BYTES_MAX));
+    match zlib_stream(data)? {
+        Some(stream) => scanner.scan_stream(stream, found),
+        None => scanner.scan(data, found),
+    }
 }
 
 /// Whether `zc.zlibstorage` has compressed the record.
@@ -38,7 +52,8 @@ pub fn decompress(data: &[u8]) -> Result<Cow<'_, [u8]>, RecordError> {
 /// The record's class with its module, such as `BTrees.Length.Length`.
 pub fn class_name(data: &[u8]) -> Option<String> {
     let pickles = inflate(data, CLASS_BYTES_MAX).ok()?;
-    let [module, name] = read_class(&mut Ops::new(&pickles))?;
+    let start = &pickles[..pickles.len().min(CLASS_BYTES_MAX)];
+    let [module, name] = read_class(&mut Ops::new(start))?;
     Some(format!(
         "{}.{}",
         str::from_utf8(&module).ok()?,
@@ -46,9 +61,11 @@ pub fn class_name(data: &[u8]) -> Option<String> {
     ))
 }
 
-/// Names an object for an error, with its class if the start of its record shows that.
+/// Names an object for an error, with its class if the start of its record shows that. The class is
+/// escaped, because the error may be printed on a terminal.
 pub fn describe(oid: Oid, data: &[u8]) -> String {
-    let class = class_name(data).map_or(String::new(), |class| format!(" of class {class}"));
+    let class =
+        class_name(data).map_or_default(|class| format!(" of class {}", class.escape_debug()));
     format!("object {oid}{class}")
 }
 
@@ -60,7 +77,7 @@ pub fn is_blob(data: &[u8]) -> bool {
 
 /// Whether an unknown storage wrapper, such as an encrypting one, hides the record's content.
 pub fn is_opaque(data: &[u8]) -> bool {
-    matches!(inflate(data, 0), Err(RecordError::Transformed(_)))
+    !is_compressed(data) && zlib_stream(data).is_err()
 }
 
 /// Whether the record is a `BTrees.Length.Length` that [`resolve_length`] can read.
@@ -81,21 +98,29 @@ pub fn resolve_length(old: &[u8], committed: &[u8], new: &[u8]) -> Option<Bytes>
     Some(record.freeze())
 }
 
-/// Undoes `zc.zlibstorage`'s compression, up to `limit` bytes. Storage wrappers mark their records
-/// with a period, with which no pickle starts, and a letter.
-fn inflate(data: &[u8], limit: usize) -> Result<Cow<'_, [u8]>, RecordError> {
+/// The pickles of a record that `zc.zlibstorage` has compressed; `None` for a plain one. Storage wrappers
+/// mark their records with a period, with which no pickle starts, and a letter.
+fn zlib_stream(data: &[u8]) -> Result<Option<impl Read>, RecordError> {
     match data {
-        [b'.', b'z', compressed @ ..] => {
-            let mut pickles = Vec::new();
-            flate2::bufread::ZlibDecoder::new(compressed)
-                .take(limit as u64)
-                .read_to_end(&mut pickles)
-                .map_err(|error| RecordError::Compressed(error.to_string()))?;
-            Ok(pickles.into())
-        }
+        [b'.', b'z', compressed @ ..] => Ok(Some(ZlibDecoder::new(compressed))),
         [b'.', letter, ..] => Err(RecordError::Transformed(*letter)),
-        _ => Ok(data.into()),
+        _ => Ok(None),
     }
+}
+
+/// Undoes `zc.zlibstorage`'s compression, up to `limit` bytes.
+fn inflate(data: &[u8], limit: usize) -> Result<Cow<'_, [u8]>, RecordError> {
+    let Some(stream) = zlib_stream(data)? else {
+        return Ok(data.into());
+    };
+    let mut pickles = Vec::new();
+    let read = stream.take(limit as u64).read_to_end(&mut pickles);
+    read.map_err(damaged)?;
+    Ok(pickles.into())
+}
+
+fn damaged(error: impl std::fmt::Display) -> RecordError {
+    RecordError::Compressed(error.to_string())
 }
 
 /// The next operation that is not bookkeeping.

@@ -204,7 +204,7 @@ impl Value {
     }
 
     /// Roughly the bytes that a copy takes, in memory or encoded.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         size_of::<Self>()
             + match self {
                 Self::None | Self::Bool(_) | Self::Int(_) | Self::Float(_) => 0,

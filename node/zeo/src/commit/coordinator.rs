@@ -10,7 +10,7 @@ use standby_zeo_store::{Command, Commit, Metadata};
 
 use super::lock::{ClientId, CommitLock, Expired, Phase};
 use super::oids::{Allocation, Oids};
-use super::transaction::{Transaction, Writes};
+use super::transaction::Transaction;
 use super::{Conflict, Refusal};
 use crate::limits::TID_MAX;
 
@@ -31,7 +31,8 @@ pub struct Coordinator {
     timeout: Duration,
     last: Tid,
     packed: Tid,
-    queued: VecDeque<(Tid, Writes)>,
+    /// The objects of each commit are sorted.
+    queued: VecDeque<(Tid, Vec<Oid>)>,
     oids: Oids,
 }
 
@@ -160,10 +161,10 @@ impl Coordinator {
         let is_queued = |oid| {
             self.queued
                 .iter()
-                .any(|(_, writes)| writes.contains_key(&oid))
+                .any(|(_, writes)| writes.binary_search(&oid).is_ok())
         };
         let (commit, writes) = transaction.take_commit(previous, self.last, is_queued);
-        if let Some((highest, _)) = writes.last_key_value() {
+        if let Some(highest) = writes.last() {
             self.oids.skip_past(*highest);
         }
         self.queued.push_back((self.last, writes));

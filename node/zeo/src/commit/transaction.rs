@@ -38,32 +38,57 @@ impl From<Revision> for Current {
 enum Lookup {
     Pending,
     Absent,
-    Found(Current),
+    /// The serial is kept as bytes, which need no padding in a [`Write`].
+    Found {
+        tid: [u8; 8],
+        deleted: bool,
+    },
 }
 
 impl Lookup {
     fn current(self, oid: Oid) -> Result<Option<Current>, Refusal> {
         match self {
             Self::Pending => Err(Refusal::Invalid(format!("object {oid} was not looked up"))),
-            Self::Absent => Ok(None),
-            Self::Found(current) => Ok(Some(current)),
+            _ => Ok(self.found()),
         }
+    }
+
+    fn found(self) -> Option<Current> {
+        let Self::Found { tid, deleted } = self else {
+            return None;
+        };
+        let tid = Tid(u64::from_be_bytes(tid));
+        Some(Current { tid, deleted })
     }
 }
 
+/// An object's last change. It has flags in place of options, so that it fits in
+/// [`TRANSACTION_OBJECT_BYTES`](crate::limits::TRANSACTION_OBJECT_BYTES) even in a half-empty tree.
 #[derive(Debug)]
-pub(super) struct Write {
-    /// The revision that the client read; `None` for a restore, which is not checked.
-    serial: Option<Tid>,
+struct Write {
+    /// The revision that the client read. For a restore, the one whose data it repeats, or zero.
+    basis: Tid,
+    is_restore: bool,
     lookup: Lookup,
-    data_txn: Option<Tid>,
     /// Where the data starts in the encoded changes.
     offset: u64,
-    /// `None` for a deletion.
-    size: Option<u32>,
+    size: u32,
+    is_deletion: bool,
 }
 
-pub(super) type Writes = BTreeMap<Oid, Write>;
+const _: () = assert!(size_of::<Write>() == 32);
+
+impl Write {
+    /// The revision that the client read; `None` for a restore, which is not checked.
+    fn serial(&self) -> Option<Tid> {
+        (!self.is_restore).then_some(self.basis)
+    }
+
+    /// `None` for a deletion.
+    fn size(&self) -> Option<u32> {
+        (!self.is_deletion).then_some(self.size)
+    }
+}
 
 /// The changes of one transaction. Only an index of them and the last piece stay in memory.
 #[derive(Debug)]
@@ -74,7 +99,7 @@ pub struct Transaction {
     /// The number of encoded bytes that were taken as pieces. `buffer` holds the rest.
     staged: u64,
     buffer: BytesMut,
-    writes: Writes,
+    writes: BTreeMap<Oid, Write>,
     reads: BTreeMap<Oid, (Tid, Lookup)>,
     blobs: BTreeMap<Oid, StageId>,
     /// Includes the stages of replaced blobs.
@@ -92,7 +117,7 @@ impl Transaction {
             stage,
             staged: 0,
             buffer: BytesMut::new(),
-            writes: Writes::new(),
+            writes: BTreeMap::new(),
             reads: BTreeMap::new(),
             blobs: BTreeMap::new(),
             blob_stages: Vec::new(),
@@ -120,11 +145,11 @@ impl Transaction {
         data: Bytes,
         blob: StageId,
     ) -> Result<(), Refusal> {
-        let restored = self.writes.get(&oid).filter(|write| write.serial.is_none());
+        let restored = self.writes.get(&oid).filter(|write| write.is_restore);
         let change = Change {
             oid,
             data: Some(data),
-            data_txn: restored.and_then(|write| write.data_txn),
+            data_txn: (restored.map(|write| write.basis)).filter(|tid| *tid != Tid::ZERO),
             blob: Some(blob),
         };
         self.write(&change, restored.is_none().then_some(serial))
@@ -151,11 +176,12 @@ impl Transaction {
             return Err(Refusal::Invalid(problem));
         }
         let write = Write {
-            serial,
+            basis: serial.or(change.data_txn).unwrap_or(Tid::ZERO),
+            is_restore: serial.is_none(),
             lookup: Lookup::Pending,
-            data_txn: change.data_txn,
             offset: self.size() + Change::HEADER_BYTES as u64,
-            size,
+            size: size.unwrap_or(0),
+            is_deletion: size.is_none(),
         };
         change.encode(&mut self.buffer);
         self.writes.insert(oid, write);
@@ -200,6 +226,11 @@ impl Transaction {
         self.writes.len() + self.reads.len()
     }
 
+    /// The number of blobs that it has staged.
+    pub(crate) fn staged_blobs(&self) -> usize {
+        self.blob_stages.len()
+    }
+
     /// The commands that drop what the transaction has staged.
     pub fn abort(&mut self) -> Vec<Command> {
         let own = (mem::take(&mut self.staged) > 0).then_some(self.stage);
@@ -230,7 +261,12 @@ impl Transaction {
 
     /// The serial that the object's change was based on; `None` if there is no checked change.
     pub fn serial(&self, oid: Oid) -> Option<Tid> {
-        self.writes.get(&oid)?.serial
+        self.writes.get(&oid)?.serial()
+    }
+
+    /// The size of the object's new data.
+    pub(crate) fn record_bytes(&self, oid: Oid) -> usize {
+        self.writes.get(&oid).map_or(0, |write| write.size as usize)
     }
 
     /// The stage of the object's new blob.
@@ -243,7 +279,7 @@ impl Transaction {
     pub fn locate(&self, oid: Oid) -> Option<(StageId, Range<u64>, &[u8])> {
         let write = self.writes.get(&oid)?;
         let start = write.offset;
-        let end = write.offset + u64::from(write.size?);
+        let end = write.offset + u64::from(write.size()?);
         let in_buffer = |at: u64| usize::try_from(at.saturating_sub(self.staged)).ok();
         let buffered = self.buffer.get(in_buffer(start)?..in_buffer(end)?)?;
         let staged = start.min(self.staged)..end.min(self.staged);
@@ -261,7 +297,11 @@ impl Transaction {
 
     /// Records the newest published revision of an object.
     pub fn set_current(&mut self, oid: Oid, current: Option<Current>) {
-        self.set_lookup(oid, current.map_or(Lookup::Absent, Lookup::Found));
+        let found = |Current { tid, deleted }| Lookup::Found {
+            tid: tid.to_bytes(),
+            deleted,
+        };
+        self.set_lookup(oid, current.map_or(Lookup::Absent, found));
     }
 
     /// Discards the lookups of objects that a published commit has changed.
@@ -287,9 +327,9 @@ impl Transaction {
         let mut conflicts = Vec::new();
         let mut bytes = 0;
         for (&oid, write) in &self.writes {
-            let Some(read) = write.serial else { continue };
+            let Some(read) = write.serial() else { continue };
             let current = match write.lookup.current(oid)? {
-                None if write.size.is_none() => return Err(Refusal::Missing(oid)),
+                None if write.is_deletion => return Err(Refusal::Missing(oid)),
                 Some(current) if current.tid != read => current,
                 _ => continue,
             };
@@ -299,7 +339,7 @@ impl Transaction {
                 committed,
                 read,
             };
-            let size = write.size.filter(|_| self.can_merge(&conflict, current));
+            let size = write.size().filter(|_| self.can_merge(&conflict, current));
             bytes += size.ok_or(Refusal::Conflict(conflict))? as usize;
             let too_large = bytes > CONFLICT_BYTES_MAX && !conflicts.is_empty();
             if too_large || conflicts.len() == CONFLICTS_MAX {
@@ -314,15 +354,13 @@ impl Transaction {
     /// there may be more.
     pub(crate) fn known_conflicts(&self) -> Vec<Conflict> {
         let conflict = |(&oid, write): (&Oid, &Write)| {
-            let Lookup::Found(current) = write.lookup else {
-                return None;
-            };
+            let current = write.lookup.found()?;
             let conflict = Conflict {
                 oid,
                 committed: current.tid,
-                read: write.serial.filter(|read| *read != current.tid)?,
+                read: write.serial().filter(|read| *read != current.tid)?,
             };
-            (write.size.is_some() && self.can_merge(&conflict, current)).then_some(conflict)
+            (!write.is_deletion && self.can_merge(&conflict, current)).then_some(conflict)
         };
         let conflicts = self.writes.iter().filter_map(conflict);
         conflicts.take(CONFLICTS_MAX).collect()
@@ -383,28 +421,27 @@ impl Transaction {
         self.oldest_undone
     }
 
-    /// Whether the vote checks the serial of an object in `others`.
-    pub(super) fn checks_any(&self, others: &Writes) -> bool {
+    /// Whether the vote checks the serial of an object in `others`, which are sorted.
+    pub(super) fn checks_any(&self, others: &[Oid]) -> bool {
         let checks = |oid: &Oid| self.serial(*oid).is_some() || self.reads.contains_key(oid);
         if others.len() < self.writes.len() + self.reads.len() {
-            return others.keys().any(checks);
+            return others.iter().any(checks);
         }
-        let checked = self
-            .writes
-            .iter()
-            .filter(|(_, write)| write.serial.is_some());
-        (checked.map(|(oid, _)| oid).chain(self.reads.keys())).any(|oid| others.contains_key(oid))
+        let checked = self.writes.iter().filter(|(_, write)| !write.is_restore);
+        (checked.map(|(oid, _)| oid).chain(self.reads.keys()))
+            .any(|oid| others.binary_search(oid).is_ok())
     }
 
+    /// Returns the commit, and the objects that it writes in ascending order.
     pub(super) fn take_commit(
         &mut self,
         previous: Tid,
         tid: Tid,
         is_queued: impl Fn(Oid) -> bool,
-    ) -> (Commit, Writes) {
+    ) -> (Commit, Vec<Oid>) {
         // Only a restore can write an object that a queued commit creates.
         let is_new = |(oid, write): &(&Oid, &Write)| {
-            write.lookup == Lookup::Absent && (write.serial.is_some() || !is_queued(**oid))
+            write.lookup == Lookup::Absent && (!write.is_restore || !is_queued(**oid))
         };
         let commit = Commit {
             previous,
@@ -415,7 +452,7 @@ impl Transaction {
             changes: mem::take(&mut self.buffer).freeze(),
         };
         self.blob_stages.clear();
-        (commit, mem::take(&mut self.writes))
+        (commit, mem::take(&mut self.writes).into_keys().collect())
     }
 
     fn set_lookup(&mut self, oid: Oid, lookup: Lookup) {

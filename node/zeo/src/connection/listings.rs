@@ -40,6 +40,8 @@ impl Listing {
             + metadata.user.len()
             + metadata.description.len()
             + metadata.extension.len();
+        // An extension with many small values is far larger once it is decoded.
+        let bytes = bytes.max(entry.weight() / 2);
         let left = self.bytes_left.checked_sub(bytes);
         self.bytes_left = left.ok_or_else(|| too_large(self.entries.len()))?;
         // As a value, an entry is larger than its encoding.

@@ -12,7 +12,7 @@ use standby_zeo_store::{Change, Reader, Record, Records, Revision};
 
 use super::draft::Draft;
 use super::pending_undo::{Deferred, PENDING_SERIAL, failure};
-use super::vote::merge_request;
+use super::vote::MergeRequests;
 use super::{Connection, Outcome};
 use crate::commit::{Conflict, Refusal};
 use crate::limits::{BATCH_BYTES, BATCH_ITEMS, CONFLICT_BYTES_MAX, CONFLICTS_MAX};
@@ -67,10 +67,10 @@ impl Step {
     }
 }
 
-/// The merges that one vote asks for.
-#[derive(Default)]
+/// The merges that one vote finds.
 struct Merges {
-    requests: Vec<Value>,
+    requests: MergeRequests,
+    count: usize,
     bytes: usize,
 }
 
@@ -88,7 +88,11 @@ impl Connection {
         self.link.release_input();
         let shared = Arc::clone(&self.shared);
         let limits = shared.memory.shares;
-        let mut merges = Merges::default();
+        let mut merges = Merges {
+            requests: MergeRequests::new(&limits),
+            count: 0,
+            bytes: 0,
+        };
         for (oid, deferred) in deferred {
             for tid in deferred.undone {
                 let _memory = shared.memory.take_for_large_records().await;
@@ -122,13 +126,13 @@ impl Connection {
                 self.keep_alive().await?;
             }
         }
-        if !merges.requests.is_empty() && !self.draft()?.transaction.count_vote() {
+        if merges.count > 0 && !self.draft()?.transaction.count_vote() {
             return Err(failure(
                 None,
                 "too many merges of one object; undo fewer transactions at once",
             ));
         }
-        Ok(merges.requests)
+        Ok(merges.requests.values)
     }
 }
 
@@ -201,27 +205,28 @@ async fn apply(shared: &Shared, draft: &mut Draft, step: Step, merges: &mut Merg
     let data = data.filter(|data| may_resolve(&shared.options.undo_unresolvable, data));
     let data = data.ok_or_else(|| failure(Some(oid), "a later transaction changed the object"))?;
     merges.bytes += data.len();
-    let too_large = merges.bytes > CONFLICT_BYTES_MAX && !merges.requests.is_empty();
-    if too_large || merges.requests.len() == CONFLICTS_MAX {
+    let too_large = merges.bytes > CONFLICT_BYTES_MAX && merges.count > 0;
+    if too_large || merges.count == CONFLICTS_MAX {
         return Err(failure(
             Some(oid),
             "later transactions changed too many of the objects",
         ));
     }
-    let committed = pending.map_or(step.newest.tid, |_| PENDING_SERIAL);
-    merges.requests.push(merge_request(
-        &Conflict {
-            oid,
-            committed,
-            read: undone,
-        },
-        data,
-    ));
+    merges.count += 1;
+    let conflict = Conflict {
+        oid,
+        committed: pending.map_or(step.newest.tid, |_| PENDING_SERIAL),
+        read: undone,
+    };
+    let asked = merges.requests.admits(data.len());
+    if asked {
+        merges.requests.push(&conflict, data);
+    }
     draft.undo.deferred.insert(
         oid,
         Deferred {
             undone: [undone].into(),
-            asked: true,
+            asked,
         },
     );
     Ok(())

@@ -15,7 +15,8 @@ use super::{Connection, Outcome, Reply};
 use crate::commit::{Conflict, Current, Refusal, Step};
 use crate::diagnosis;
 use crate::errors::{Failure, refusal_error, serials, transaction_error};
-use crate::limits::BATCH_ITEMS;
+use crate::limits::{BATCH_ITEMS, CONFLICT_OVERHEAD_BYTES};
+use crate::shares::ZeoShares;
 use crate::term::Participant;
 
 impl Connection {
@@ -97,8 +98,8 @@ impl Connection {
                     resolved.sort_unstable();
                     resolved.dedup();
                     self.set_phase(Phase::Voted);
-                    let resolved = resolved.into_iter().map(Value::from);
-                    return Ok(Some(Value::List(resolved.collect())));
+                    self.link.reply(&id, resolved);
+                    return Ok(None);
                 }
                 Ok(Step::Answer(_)) => return Ok(Some(Value::List(requests))),
                 Err(refusal) => return Err(self.refuse(refusal).await),
@@ -149,23 +150,26 @@ impl Connection {
 
     /// Merges what the server can. Returns the requests for the client to merge the rest.
     async fn resolve(&mut self, conflicts: Vec<Conflict>) -> Outcome<Vec<Value>> {
-        let mut requests = Vec::new();
         if conflicts.is_empty() {
-            return Ok(requests);
+            return Ok(Vec::new());
         }
         self.merge_under_lock(&conflicts).await?;
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
-        draft.conflicts += conflicts.len() as u64;
+        let mut requests = MergeRequests::new(&shared.memory.shares);
         draft.merging.clear();
         for conflict in conflicts {
             if draft.transaction.serial(conflict.oid) == Some(conflict.read) {
+                if !requests.admits(draft.transaction.record_bytes(conflict.oid)) {
+                    continue;
+                }
                 let new = draft.data(&shared, conflict.oid).await?.unwrap_or_default();
                 draft.merging.push((conflict, record::class_name(&new)));
-                requests.push(merge_request(&conflict, new));
+                requests.push(&conflict, new);
             }
+            draft.conflicts += 1;
         }
-        Ok(requests)
+        Ok(requests.values)
     }
 
     /// Counts a conflict, and names the object's class in the error.
@@ -216,11 +220,33 @@ impl Connection {
     }
 }
 
-/// Asks the client to merge `data`, which is based on the read revision, with the committed one.
-pub(super) fn merge_request(conflict: &Conflict, data: Bytes) -> Value {
-    Value::dict([
-        ("oid", conflict.oid.into()),
-        ("serials", serials(conflict)),
-        ("data", data.into()),
-    ])
+/// The merges that one vote asks of the client. Those that do not fit the memory are left to its next vote.
+pub(super) struct MergeRequests {
+    pub(super) values: Vec<Value>,
+    bytes_left: usize,
+}
+
+impl MergeRequests {
+    pub(super) fn new(shares: &ZeoShares) -> Self {
+        Self {
+            values: Vec::new(),
+            bytes_left: usize::try_from(shares.replies).unwrap_or(usize::MAX),
+        }
+    }
+
+    /// Whether a record of this size fits. The first one always does.
+    pub(super) fn admits(&self, record_bytes: usize) -> bool {
+        self.values.is_empty() || record_bytes + CONFLICT_OVERHEAD_BYTES <= self.bytes_left
+    }
+
+    /// Asks the client to merge `data`, which is based on the read revision, with the committed one.
+    pub(super) fn push(&mut self, conflict: &Conflict, data: Bytes) {
+        let bytes = data.len() + CONFLICT_OVERHEAD_BYTES;
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        self.values.push(Value::dict([
+            ("oid", conflict.oid.into()),
+            ("serials", serials(conflict)),
+            ("data", data.into()),
+        ]));
+    }
 }

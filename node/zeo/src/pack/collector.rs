@@ -1,7 +1,7 @@
 //! Incremental mark and sweep over the object store.
 
 use roaring::RoaringTreemap;
-use standby_zeo_protocol::{Oid, Tid, record};
+use standby_zeo_protocol::{Oid, RecordError, Tid, record};
 use standby_zeo_store::limits::GARBAGE_OIDS_MAX;
 use standby_zeo_store::{Command, Reader, Record, Records, StoreError};
 
@@ -24,6 +24,19 @@ pub enum PackError {
         tid: Tid,
         /// What is wrong with the record.
         problem: String,
+    },
+    /// A record's references cannot be found within the memory limit.
+    #[error(
+        "cannot read the references of {object} in transaction {tid}: {problem}. Split the \
+         object, or raise the memory limit"
+    )]
+    TooManyValues {
+        /// The object and its class.
+        object: String,
+        /// Its revision.
+        tid: Tid,
+        /// What is wrong with the record.
+        problem: RecordError,
     },
     /// An object is missing, so whatever only it refers to would pass for garbage.
     #[error(
@@ -56,6 +69,8 @@ pub struct Collector {
     /// Without it there is no garbage, and nothing is read.
     collect: bool,
     allow_dangling: bool,
+    /// The memory for finding the references of one record.
+    scan_bytes_max: usize,
     /// The missing objects that were passed over.
     missing: RoaringTreemap,
     marked: RoaringTreemap,
@@ -91,6 +106,7 @@ impl Collector {
             tid,
             collect,
             allow_dangling: false,
+            scan_bytes_max: usize::MAX,
             missing: RoaringTreemap::new(),
             marked: RoaringTreemap::new(),
             unvisited: RoaringTreemap::new(),
@@ -112,6 +128,13 @@ impl Collector {
     #[must_use]
     pub fn allow_dangling(mut self, allow: bool) -> Self {
         self.allow_dangling = allow;
+        self
+    }
+
+    /// Fails on a record whose references take more than `bytes` of memory to find.
+    #[must_use]
+    pub fn scan_within(mut self, bytes: u64) -> Self {
+        self.scan_bytes_max = usize::try_from(bytes).unwrap_or(usize::MAX);
         self
     }
 
@@ -169,7 +192,9 @@ impl Collector {
     fn mark_record(&mut self, found: Option<Record>) -> Result<(), PackError> {
         let Some(record) = found else { return Ok(()) };
         self.mark(record.oid);
-        for_each_reference(&record, |oid| self.follow(oid, &record))
+        for_each_reference(&record, self.scan_bytes_max, |oid| {
+            self.follow(oid, &record)
+        })
     }
 
     /// Marks `oid`, to which `referrer` refers.
@@ -272,7 +297,7 @@ impl Collector {
         let Some(record) = self.reader.record(referrer, newest.tid)? else {
             return Ok(true);
         };
-        for_each_reference(&record, |oid| {
+        for_each_reference(&record, self.scan_bytes_max, |oid| {
             if self.marked.contains(oid.0) || exists(&self.reader, oid, self.tid)? {
                 self.reach(oid);
                 return Ok(());
@@ -285,21 +310,29 @@ impl Collector {
 
 fn for_each_reference(
     found: &Record,
+    bytes_max: usize,
     mut follow: impl FnMut(Oid) -> Result<(), PackError>,
 ) -> Result<(), PackError> {
     let Some(data) = &found.data else {
         return Ok(());
     };
     let mut followed = Ok(());
-    let read = record::references(data, |reference| {
+    let read = record::references_within(data, bytes_max, |reference| {
         if followed.is_ok() {
             followed = follow(reference);
         }
     });
-    read.map_err(|error| PackError::Unreadable {
-        oid: found.oid,
-        tid: found.tid,
-        problem: error.to_string(),
+    read.map_err(|problem| match problem {
+        RecordError::TooManyValues(_) => PackError::TooManyValues {
+            object: record::describe(found.oid, data),
+            tid: found.tid,
+            problem,
+        },
+        _ => PackError::Unreadable {
+            oid: found.oid,
+            tid: found.tid,
+            problem: problem.to_string(),
+        },
     })?;
     followed
 }

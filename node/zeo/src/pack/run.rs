@@ -164,6 +164,7 @@ async fn pack(
     let collector = shared
         .read(move |reader| Ok(Collector::new(reader.clone(), tid, collect)?))
         .await?;
+    let collector = collector.scan_within(shared.memory.shares.stored_record_max());
     let mut collector = catch_up(shared, collector.allow_dangling(allow)).await?;
     let mut counted = !request.count;
     while !counted {

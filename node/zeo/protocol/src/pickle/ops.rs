@@ -1,6 +1,7 @@
 //! Splits a pickle into operations. Opcodes that differ only in their argument's format are merged.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use super::{opcode as code, text};
 use crate::input::Input;
@@ -65,17 +66,24 @@ pub(crate) enum Op<'a> {
 #[derive(Clone)]
 pub(crate) struct Ops<'a> {
     input: Input<'a>,
+    cut_value: Option<Range<usize>>,
 }
 
 impl<'a> Ops<'a> {
     pub fn new(pickle: &'a [u8]) -> Self {
         Self {
             input: Input::new(pickle),
+            cut_value: None,
         }
     }
 
     pub fn offset(&self) -> usize {
         self.input.offset()
+    }
+
+    /// The offsets of the string or integer inside which the input has ended, if its length is known.
+    pub fn cut_value(&self) -> Option<Range<usize>> {
+        self.cut_value.clone()
     }
 
     #[inline]
@@ -182,8 +190,10 @@ impl<'a> Ops<'a> {
     fn counted<const N: usize>(&mut self) -> Result<&'a [u8], DecodeError> {
         let mut len = [0; 8];
         len[..N].copy_from_slice(&self.input.array::<N>()?);
-        self.input
-            .take(usize::try_from(u64::from_le_bytes(len)).unwrap_or(usize::MAX))
+        let len = usize::try_from(u64::from_le_bytes(len)).unwrap_or(usize::MAX);
+        let start = self.offset();
+        let taken = self.input.take(len);
+        taken.inspect_err(|_| self.cut_value = Some(start..start.saturating_add(len)))
     }
 
     fn text<const N: usize>(&mut self, kind: Text) -> Result<Op<'a>, DecodeError> {

@@ -1,8 +1,11 @@
-//! Finds persistent references by running a record's pickles on a stack of summaries.
+//! Finds persistent references by running a record's pickles on a stack of summaries. A compressed
+//! record is inflated in parts, and its long strings are skipped.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::io::{self, Read};
 
-use crate::limits::SCAN_ENTRIES_MAX;
+use super::damaged;
+use crate::limits::{INFLATE_STEP_BYTES, INFLATED_BYTES_MAX, MEMO_PAGE_ENTRIES};
 use crate::pickle::{NO_MARK, NO_MEMO, Op, Ops, UNDERFLOW};
 use crate::{DecodeError, Oid, RecordError};
 
@@ -24,66 +27,144 @@ impl Item {
     }
 }
 
-/// Picklers number their entries from 0 or 1; other numbers must not size an allocation.
+/// Picklers number their entries from 0 or 1. Pages keep other numbers from sizing an allocation, and
+/// a large memo from being copied as it grows.
 #[derive(Default)]
 struct Memo {
-    dense: Vec<Option<Item>>,
-    sparse: HashMap<usize, Item>,
+    pages: BTreeMap<usize, Vec<Option<Item>>>,
     len: usize,
 }
 
 impl Memo {
     fn get(&self, key: usize) -> Option<Item> {
-        self.dense
-            .get(key)
-            .copied()
-            .flatten()
-            .or_else(|| self.sparse.get(&key).copied())
+        let page = self.pages.get(&(key / MEMO_PAGE_ENTRIES))?;
+        *page.get(key % MEMO_PAGE_ENTRIES)?
     }
 
     fn put(&mut self, key: usize, item: Item) {
-        self.len += usize::from(self.get(key).is_none());
-        if key > self.dense.len() + 1 {
-            self.sparse.insert(key, item);
-            return;
+        let page = self.pages.entry(key / MEMO_PAGE_ENTRIES).or_default();
+        let at = key % MEMO_PAGE_ENTRIES;
+        if at >= page.len() {
+            page.resize((at + 1).next_power_of_two(), None);
         }
-        if key >= self.dense.len() {
-            self.dense.resize(key + 1, None);
-        }
-        self.dense[key] = Some(item);
+        self.len += usize::from(page[at].replace(item).is_none());
     }
 }
 
-#[derive(Default)]
-struct Scanner {
+pub(super) struct Scanner {
     stack: Vec<Item>,
     marks: Vec<usize>,
+    /// One pickler writes both pickles, so the second can refer to the memo of the first.
     memo: Memo,
-}
-
-pub(super) fn references(pickles: &[u8], mut found: impl FnMut(Oid)) -> Result<(), RecordError> {
-    let mut ops = Ops::new(pickles);
-    // One pickler writes both pickles, so the second can refer to the memo of the first.
-    let mut scanner = Scanner::default();
-    let mut pickles_left = 2;
-    while pickles_left > 0 {
-        let op = ops.read()?;
-        pickles_left -= u8::from(matches!(op, Op::Stop));
-        match scanner.step(&op)? {
-            Some(Item::Id(oid) | Item::IdAndClass(oid)) => found(Oid(u64::from_be_bytes(oid))),
-            Some(Item::Other) => return Err(RecordError::Reference),
-            Some(Item::List) | None => {}
-        }
-    }
-    Ok(())
+    pickles_left: u8,
+    /// The memory for the inflated part of a compressed record.
+    window_bytes: usize,
+    bytes_max: usize,
 }
 
 impl Scanner {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self {
+            stack: Vec::new(),
+            marks: Vec::new(),
+            memo: Memo::default(),
+            pickles_left: 2,
+            window_bytes: 0,
+            bytes_max,
+        }
+    }
+
+    pub(super) fn scan(
+        mut self,
+        pickles: &[u8],
+        mut found: impl FnMut(Oid),
+    ) -> Result<(), RecordError> {
+        match self.run(pickles, 0, &mut found)? {
+            Some(_) => Err(DecodeError::Truncated.into()),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn scan_stream(
+        mut self,
+        stream: impl Read,
+        mut found: impl FnMut(Oid),
+    ) -> Result<(), RecordError> {
+        let mut stream = stream.take(INFLATED_BYTES_MAX as u64 + 1);
+        let mut window = Vec::new();
+        let mut offset = 0;
+        let mut is_truncated = false;
+        while let Some(consumed) = self.run(&window, offset, &mut found)? {
+            let skipped = consumed.saturating_sub(window.len()) as u64;
+            io::copy(&mut stream.by_ref().take(skipped), &mut io::sink()).map_err(damaged)?;
+            window.drain(..consumed.min(window.len()));
+            offset = offset.saturating_add(consumed);
+            // Only a line of protocol 0 makes the window grow. Decoding it takes up to twice its size.
+            let wanted = window.len().max(INFLATE_STEP_BYTES);
+            self.window_bytes = 3 * (window.len() + wanted);
+            self.check_memory()?;
+            let read = stream.by_ref().take(wanted as u64).read_to_end(&mut window);
+            is_truncated = read.map_err(damaged)? == 0;
+            if is_truncated {
+                break;
+            }
+        }
+        // The stream's checksum follows the pickles.
+        io::copy(&mut stream, &mut io::sink()).map_err(damaged)?;
+        match stream.limit() {
+            0 => Err(RecordError::TooLarge),
+            _ if is_truncated => Err(DecodeError::Truncated.into()),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs the operations in `part`, which is at `start` in the pickles. Returns `None` at their end, and
+    /// otherwise how many bytes it is done with. Those may include the rest of a long value after `part`.
+    fn run(
+        &mut self,
+        part: &[u8],
+        start: usize,
+        found: &mut impl FnMut(Oid),
+    ) -> Result<Option<usize>, RecordError> {
+        let mut ops = Ops::new(part);
+        while self.pickles_left > 0 {
+            self.check_memory()?;
+            let consumed = ops.offset();
+            let op = match ops.read() {
+                Ok(op) => op,
+                Err(DecodeError::Truncated) => {
+                    let long = (ops.cut_value()).filter(|value| value.len() > size_of::<Oid>());
+                    self.stack.extend(long.as_ref().map(|_| Item::Other));
+                    return Ok(Some(long.map_or(consumed, |value| value.end)));
+                }
+                Err(DecodeError::Opcode { opcode, offset }) => {
+                    let offset = start + offset;
+                    return Err(DecodeError::Opcode { opcode, offset }.into());
+                }
+                Err(error) => return Err(error.into()),
+            };
+            self.pickles_left -= u8::from(matches!(op, Op::Stop));
+            match self.step(&op)? {
+                Some(Item::Id(oid) | Item::IdAndClass(oid)) => found(Oid(u64::from_be_bytes(oid))),
+                Some(Item::Other) => return Err(RecordError::Reference),
+                Some(Item::List) | None => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn check_memory(&self) -> Result<(), RecordError> {
+        // A vector is in memory twice while it grows.
+        let stack_bytes = 2 * (size_of_val(&self.stack[..]) + size_of_val(&self.marks[..]));
+        let memo_bytes = self.memo.pages.len() * MEMO_PAGE_ENTRIES * size_of::<Option<Item>>();
+        if stack_bytes + memo_bytes + self.window_bytes > self.bytes_max {
+            return Err(RecordError::TooManyValues(self.bytes_max));
+        }
+        Ok(())
+    }
+
     /// Runs one operation and returns the persistent ID that it loads, if any.
     fn step(&mut self, op: &Op<'_>) -> Result<Option<Item>, DecodeError> {
-        if self.stack.len().max(self.marks.len()).max(self.memo.len) > SCAN_ENTRIES_MAX {
-            return Err(DecodeError::TooManyElements(SCAN_ENTRIES_MAX));
-        }
         match *op {
             Op::PersistentId => return self.replace(Some(1), Item::Other),
             Op::TextPersistentId(id) => {

@@ -77,6 +77,44 @@ fn deep_nesting_and_a_huge_memo_index_are_scanned() {
 }
 
 #[test]
+fn references_are_found_wherever_a_part_of_a_compressed_record_ends() {
+    for size in (64_u32 << 10) - 50..(64 << 10) + 10 {
+        let string = [&b"B"[..], &size.to_le_bytes(), &vec![7; size as usize]].concat();
+        let line = [&b"V"[..], &vec![b'x'; 3 * size as usize], b"\n"].concat();
+        let reference = b"C\x08\0\0\0\0\0\0\0\x07capp\nPage\n\x86q\x01Q";
+        let data = [&b"N.("[..], &string, reference, &line, b"h\x01Qt."].concat();
+        assert_eq!(references(&compress(&data)), Ok(vec![Oid(7); 2]), "{size}");
+    }
+}
+
+#[test]
+fn a_scan_takes_memory_for_values_and_lines_but_not_for_strings() {
+    const BYTES_MAX: usize = 1 << 20;
+    let scan = |state: &[&[u8]]| {
+        let data = compress(&[b"N.", &state.concat()[..], b"."].concat());
+        record::references_within(&data, BYTES_MAX, drop)
+    };
+    let long = |byte| vec![byte; 2 << 20];
+    assert_eq!(scan(&[b"B\0\0\x20\0", &long(0)]), Ok(()));
+    let cut = scan(&[b"B\0\0\x21\0", &long(0)]);
+    assert_eq!(cut, Err(DecodeError::Truncated.into()));
+    // These are values, marks, memo entries and a line.
+    for (start, byte) in [(b"N", b'N'), (b"N", b'('), (b"N", 0x94), (b"V", b'x')] {
+        let refusal = RecordError::TooManyValues(BYTES_MAX);
+        assert_eq!(scan(&[start, &long(byte)]), Err(refusal));
+    }
+}
+
+#[test]
+fn an_error_escapes_the_class() {
+    let described = record::describe(Oid(1), b"capp\x1b[2J\nPa\rge\n.N.");
+    assert!(
+        described.ends_with(r"of class app\u{1b}[2J.Pa\rge"),
+        "{described}"
+    );
+}
+
+#[test]
 fn only_plain_integer_lengths_are_resolved() {
     let resolve = |new: &[u8]| record::resolve_length(&length(10), &length(300), new);
     assert_eq!(resolve(&length(7)).unwrap(), length(297));

@@ -1,7 +1,7 @@
 //! Applies a commit in steps of bounded size. The first pass finds the last change of each object,
 //! and the second copies those to the record file.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use standby_zeo_protocol::Oid;
 
@@ -18,7 +18,8 @@ pub(super) struct PendingCommit {
     copying: bool,
     /// The number of changes that this pass has read.
     ordinal: u64,
-    last_change: HashMap<Oid, u64>,
+    /// A hash table would be in memory twice while it grows.
+    last_change: BTreeMap<Oid, u64>,
     blob_stages: Vec<StageId>,
     oids: Vec<Oid>,
 }
@@ -37,7 +38,7 @@ impl Writer {
                 changes: self.changes_of(commit)?.with_checksum(),
                 copying: false,
                 ordinal: 0,
-                last_change: HashMap::new(),
+                last_change: BTreeMap::new(),
                 blob_stages: Vec::new(),
                 oids: Vec::new(),
             },
@@ -60,6 +61,7 @@ impl Writer {
                 pending.last_change.insert(change.oid, pending.ordinal);
                 pending.blob_stages.extend(change.blob);
             } else if pending.last_change.get(&change.oid) == Some(&pending.ordinal) {
+                pending.last_change.remove(&change.oid);
                 pending.oids.push(change.oid);
                 self.copy(commit, change)?;
             }
