@@ -1,5 +1,7 @@
 //! A set of keys, as the union of the ranges that a user's roles permit.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 /// The keys from `start` up to but excluding `end`; `None` means no upper bound.
@@ -36,42 +38,69 @@ pub(super) fn is_valid(key: &[u8], range_end: &[u8]) -> bool {
     !key.is_empty() && (matches!(range_end, [] | [0]) || key < range_end)
 }
 
-/// Sorted ranges that neither overlap nor touch.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct KeySet(Vec<Range>);
+/// The first key and the end of a range.
+type Bounds<'a> = (&'a Bytes, Option<&'a Bytes>);
+
+/// Sorts the ranges, and joins those that overlap or touch.
+fn join<'a>(ranges: impl Iterator<Item = &'a Range>) -> Vec<Bounds<'a>> {
+    let bounds = ranges.map(|range| (&range.start, range.end.as_ref()));
+    let mut bounds: Vec<_> = bounds.collect();
+    bounds.sort_by_key(|(start, _)| *start);
+    bounds.dedup_by(|(start, end), (_, kept)| {
+        let joins = kept.is_none_or(|kept| *start <= kept);
+        if joins {
+            *kept = kept.zip(*end).map(|(kept, end)| kept.max(end));
+        }
+        joins
+    });
+    bounds
+}
+
+/// One part for each role, which all its users share. A part has sorted ranges that neither overlap nor
+/// touch.
+#[derive(Clone, Debug)]
+pub(super) struct KeySet(Vec<Arc<[Range]>>);
 
 impl KeySet {
     /// The union of `ranges`, each a key and a range end as in a request.
     pub fn of<'a>(ranges: impl Iterator<Item = (&'a Bytes, &'a Bytes)>) -> Self {
         // Snapshots of old etcd versions can hold invalid ranges.
         let valid = ranges.filter(|(key, range_end)| is_valid(key, range_end));
-        let mut ranges: Vec<_> = valid.map(|(key, end)| Range::new(key, end)).collect();
-        ranges.sort_by(|a, b| a.start.cmp(&b.start));
-        ranges.dedup_by(|next, kept| {
-            let joins = kept.reaches(&next.start);
-            if joins && kept.end.as_deref().is_some_and(|end| next.reaches(end)) {
-                kept.end = next.end.take();
-            }
-            joins
+        let ranges: Vec<_> = valid.map(|(key, end)| Range::new(key, end)).collect();
+        let joined = join(ranges.iter()).into_iter().map(|(start, end)| Range {
+            start: start.clone(),
+            end: end.cloned(),
         });
-        Self(ranges)
+        Self(vec![joined.collect()])
     }
 
-    /// The first key and the end of each range.
-    pub fn bounds(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>)> {
-        self.0
-            .iter()
-            .map(|range| (&range.start, range.end.as_ref()))
+    /// The union of `sets`, which copies none of their ranges.
+    pub fn union<'a>(sets: impl Iterator<Item = &'a Self>) -> Self {
+        Self(sets.flat_map(|set| &set.0).cloned().collect())
+    }
+
+    /// The first key and the end of each range, in order. They neither overlap nor touch.
+    pub fn bounds(&self) -> impl Iterator<Item = Bounds<'_>> {
+        join(self.0.iter().flat_map(|part| part.iter())).into_iter()
     }
 
     fn containing(&self, key: &[u8]) -> Option<&Range> {
-        let after = self.0.partition_point(|range| range.start[..] <= *key);
-        self.0[..after].last().filter(|range| range.ends_after(key))
+        self.0.iter().find_map(|part| {
+            let after = part.partition_point(|range| range.start[..] <= *key);
+            part[..after].last().filter(|range| range.ends_after(key))
+        })
+    }
+
+    /// The ranges that follow each other without a gap, from the one that has `key` on.
+    fn run_from(&self, key: &[u8]) -> impl Iterator<Item = &Range> {
+        std::iter::successors(self.containing(key), |range| {
+            self.containing(range.end.as_ref()?)
+        })
     }
 
     /// Whether the set has every key that a request's `key` and `range_end` can select.
     pub fn covers(&self, key: &[u8], range_end: &[u8]) -> bool {
-        self.containing(key).is_some_and(|range| match range_end {
+        self.run_from(key).any(|range| match range_end {
             [] => true,
             [0] => range.end.is_none(),
             _ => range.reaches(range_end),
@@ -80,8 +109,7 @@ impl KeySet {
 
     /// Whether the set has every key from `first` up to and including `last`.
     pub fn spans(&self, first: &[u8], last: &[u8]) -> bool {
-        self.containing(first)
-            .is_some_and(|range| range.ends_after(last))
+        self.run_from(first).any(|range| range.ends_after(last))
     }
 }
 

@@ -18,6 +18,7 @@ use parking_lot::RwLock;
 use prost::Message;
 
 use super::ranges::KeySet;
+use crate::limits::{AUTH_ITEM_BYTES, AUTH_RECORD_COPIES};
 use crate::pb::authpb::{self, permission::Type};
 
 /// The first byte of every auth key in the engine.
@@ -69,6 +70,28 @@ pub(crate) struct AuthStore {
     pub token_key: Bytes,
     pub users: BTreeMap<String, Arc<User>>,
     pub roles: BTreeMap<String, Arc<authpb::Role>>,
+    permitted: BTreeMap<String, Arc<Permitted>>,
+}
+
+/// The keys that a role permits.
+struct Permitted {
+    readable: KeySet,
+    writable: KeySet,
+}
+
+impl Permitted {
+    fn by(role: &authpb::Role) -> Self {
+        let keys = |kind: Type| {
+            let granted = role.key_permission.iter().filter(|permission| {
+                [kind as i32, Type::Readwrite as i32].contains(&permission.perm_type)
+            });
+            KeySet::of(granted.map(|permission| (&permission.key, &permission.range_end)))
+        };
+        Self {
+            readable: keys(Type::Read),
+            writable: keys(Type::Write),
+        }
+    }
 }
 
 impl Default for AuthStore {
@@ -79,6 +102,7 @@ impl Default for AuthStore {
             token_key: Bytes::new(),
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
+            permitted: BTreeMap::new(),
         }
     }
 }
@@ -99,6 +123,17 @@ impl AuthStore {
         self.enabled
             && self.users.get(name).is_none_or(|user| !user.is_root)
             && self.tenants().any(|(other, _)| other != name)
+    }
+
+    /// The estimated memory of the users and roles.
+    pub fn memory_bytes(&self) -> u64 {
+        let users = self.users.values().map(|user| &user.record);
+        let users = users.map(|user| (user.encoded_len(), user.roles.len()));
+        let roles = self.roles.values();
+        let roles = roles.map(|role| (role.encoded_len(), role.key_permission.len()));
+        (users.chain(roles))
+            .map(|(bytes, items)| AUTH_RECORD_COPIES * bytes + AUTH_ITEM_BYTES * (items + 1))
+            .sum::<usize>() as u64
     }
 
     /// Takes in an engine pair, or its removal. Loading and applying both go through here, so memory
@@ -132,17 +167,9 @@ impl AuthStore {
             self.users.remove(name);
             return;
         };
-        let keys = |kind: Type| {
-            let roles = record.roles.iter().filter_map(|role| self.roles.get(role));
-            let granted = roles
-                .flat_map(|role| &role.key_permission)
-                .filter(|permission| {
-                    [kind as i32, Type::Readwrite as i32].contains(&permission.perm_type)
-                });
-            KeySet::of(granted.map(|permission| (&permission.key, &permission.range_end)))
-        };
-        let readable = keys(Type::Read);
-        let writable = keys(Type::Write);
+        let roles = || (record.roles.iter()).filter_map(|role| self.permitted.get(role));
+        let readable = KeySet::union(roles().map(|role| &role.readable));
+        let writable = KeySet::union(roles().map(|role| &role.writable));
         let user = User {
             is_root: record.roles.iter().any(|role| role == ROOT),
             readable,
@@ -153,10 +180,14 @@ impl AuthStore {
     }
 
     fn set_role(&mut self, name: &str, record: Option<authpb::Role>) {
-        match record {
-            Some(record) => self.roles.insert(name.to_owned(), Arc::new(record)),
-            None => self.roles.remove(name),
-        };
+        if let Some(record) = record {
+            let permitted = Arc::new(Permitted::by(&record));
+            self.permitted.insert(name.to_owned(), permitted);
+            self.roles.insert(name.to_owned(), Arc::new(record));
+        } else {
+            self.permitted.remove(name);
+            self.roles.remove(name);
+        }
         let holders = self.users.iter().filter(|(_, user)| user.has_role(name));
         let holders: Vec<_> = holders
             .map(|(name, user)| (name.clone(), user.record.clone()))

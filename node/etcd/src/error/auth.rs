@@ -57,6 +57,11 @@ pub enum AuthError {
         "{STANDBY_PREFIX} the name of a user or role must have at most {AUTH_NAME_BYTES_MAX} bytes"
     )]
     NameTooLong,
+    #[error(
+        "{STANDBY_PREFIX} users, roles and permissions fill their share of the memory limit; delete \
+         some, or raise the limit"
+    )]
+    MemoryFull,
     #[error("{STANDBY_PREFIX} authentication is required, and the primary has not enabled it yet")]
     NotReady,
     #[error(
@@ -82,6 +87,7 @@ impl AuthError {
             | Self::RoleNotFound
             | Self::RoleNotGranted
             | Self::PermissionNotGranted
+            | Self::MemoryFull
             | Self::Managed => Code::FailedPrecondition,
             Self::UserEmpty
             | Self::RoleEmpty

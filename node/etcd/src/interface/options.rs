@@ -11,8 +11,8 @@ use super::retention::{CompactionOptions, Retention};
 use crate::auth::AuthOptions;
 use crate::limits::{
     COMPACTION_RETENTION_MIN_MS, COMPACTION_RETENTION_MS, DEFAULT_QUOTA_BYTES,
-    MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, QUOTA_HEADROOM_BYTES, QUOTA_MIN_BYTES,
-    TENANT_QUOTA_MIN_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
+    MAX_REQUEST_BYTES_RANGE, MAX_TXN_OPS_RANGE, MEMORY_REQUEST_DIVISOR, QUOTA_HEADROOM_BYTES,
+    QUOTA_MIN_BYTES, TENANT_QUOTA_MIN_BYTES, WATCH_PROGRESS_INTERVAL_MIN_MS,
 };
 use crate::services::node::RequestLimits;
 
@@ -77,8 +77,13 @@ impl EtcdOptions {
     #[must_use]
     pub fn request_limits(&self) -> RequestLimits {
         let default = RequestLimits::default();
+        let fitting = self
+            .memory_limit
+            .map(|limit| limit / MEMORY_REQUEST_DIVISOR);
+        let fitting = fitting.and_then(|bytes| usize::try_from(bytes).ok());
+        let bytes = self.max_request_bytes.unwrap_or(default.bytes);
         RequestLimits {
-            bytes: self.max_request_bytes.unwrap_or(default.bytes),
+            bytes: bytes.min(fitting.unwrap_or(usize::MAX)),
             txn_ops: self.max_txn_ops.unwrap_or(default.txn_ops),
             tenant_quota_bytes: self.tenant_quota_bytes,
             retention: match self.retention(false) {

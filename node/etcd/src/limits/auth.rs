@@ -4,6 +4,15 @@
 pub const AUTH_NAME_BYTES_MAX: usize = 1_024;
 /// Maximum size of a request to the Auth service. Many can wait for bcrypt at once.
 pub const AUTH_REQUEST_BYTES_MAX: usize = 16 << 10;
+/// Users and roles may take the memory limit divided by this.
+pub const AUTH_MEMORY_DIVISOR: u64 = 16;
+/// Memory charged for a user, a role, a user's role or a role's permission, in addition to its bytes.
+pub const AUTH_ITEM_BYTES: usize = 320;
+/// The bytes of a user or role are charged this many times: in its record, and in the indexes of names and
+/// of keys.
+pub const AUTH_RECORD_COPIES: usize = 3;
+/// The size of a bcrypt hash.
+pub const PASSWORD_HASH_BYTES: usize = 60;
 /// Interval at which the primary reads `--root-password-file`.
 pub const AUTH_CHECK_MS: u64 = 1_000;
 /// How long a request waits for auth to be enabled on a node with `--root-password-file`.

@@ -3,8 +3,13 @@
 /// A write that waits for its commit is charged this many copies: its entry, and the one on its way
 /// to the disk or the state.
 pub const MEMORY_WRITE_COPIES: u64 = 2;
+/// A request may have at most the limit divided by this, whatever `--max-request-bytes` says. Each node
+/// holds it several times on its way to the log, the state and the watchers.
+pub const MEMORY_REQUEST_DIVISOR: u64 = 16;
 /// A nested transaction may have as many comparisons and operations as the limit divided by this.
 pub const MEMORY_PER_OPERATION_BYTES: u64 = 8 << 10;
+/// `--max-txn-ops` raises that number to at most the limit divided by this.
+pub const MEMORY_PER_OPERATION_BYTES_MIN: u64 = 2 << 10;
 /// Memory charged for a watcher, in addition to its keys.
 pub const MEMORY_WATCHER_BYTES: u64 = 1 << 10;
 /// A write's response, or a revision's events, may take this much even if no memory is free. It

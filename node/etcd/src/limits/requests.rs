@@ -10,6 +10,8 @@ pub const MAX_REQUEST_BYTES_RANGE: RangeInclusive<usize> = 1024..=16 * 1024 * 10
 /// Extra message size that gRPC accepts, so that an oversized request gets etcd's error rather than
 /// gRPC's.
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
+/// Maximum size of a request to the Cluster service. An empty URL takes 12 times its size once decoded.
+pub const CLUSTER_REQUEST_BYTES_MAX: usize = 16 << 10;
 /// Default of the maximum number of operations in a transaction.
 pub const MAX_TXN_OPS: usize = 128;
 /// The values of `--max-txn-ops`.

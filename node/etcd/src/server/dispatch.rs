@@ -19,6 +19,7 @@ use super::switchover::SwitchoverProxy;
 use super::watch::WatchHandler;
 use crate::call::read_ahead;
 use crate::http::HttpApi;
+use crate::limits::CLUSTER_REQUEST_BYTES_MAX;
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
@@ -94,7 +95,8 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C
             watch,
             lease: LeaseServer::new(lease).max_encoding_message_size(usize::MAX),
             maintenance: MaintenanceServer::new(maintenance).max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(cluster),
+            cluster: ClusterServer::new(cluster)
+                .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX),
             auth,
             concurrency,
             diagnosis,

@@ -15,7 +15,9 @@ use super::operations::OperationCounter;
 use crate::call::Call;
 use crate::codec::PREFIX_BYTES;
 use crate::error::EtcdError;
-use crate::limits::{GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES};
+use crate::limits::{
+    GRPC_OVERHEAD_BYTES, MEMORY_PER_OPERATION_BYTES, MEMORY_PER_OPERATION_BYTES_MIN,
+};
 use crate::memory::{Account, Charge, Memory};
 use crate::services::node::RequestLimits;
 
@@ -33,11 +35,12 @@ impl MessageLimits {
     /// The limits for requests of up to `limits.bytes`.
     #[must_use]
     pub fn new(limits: RequestLimits, memory: Memory) -> Self {
-        // A transaction without nesting always fits: it has comparisons and two branches.
+        // A transaction without nesting has comparisons and two branches.
         let flat = 3 * limits.txn_ops as u64;
-        let operations = memory
-            .limit()
-            .map(|limit| flat.max(limit / MEMORY_PER_OPERATION_BYTES));
+        let operations = memory.limit().map(|limit| {
+            let most = limit / MEMORY_PER_OPERATION_BYTES_MIN;
+            flat.clamp(limit / MEMORY_PER_OPERATION_BYTES, most)
+        });
         Self {
             message_bytes: limits.bytes + GRPC_OVERHEAD_BYTES,
             operations,

@@ -39,9 +39,13 @@ proptest! {
     #[test]
     fn a_range_is_covered_exactly_if_all_its_keys_are(
         permitted in prop::collection::vec(range(), 0..6),
+        per_role in 1..6_usize,
         asked in range(),
     ) {
-        let keys = KeySet::of(permitted.iter().map(|(key, end)| (key, end)));
+        let of = |ranges: &[(Bytes, Bytes)]| KeySet::of(ranges.iter().map(|(key, end)| (key, end)));
+        let roles: Vec<_> = permitted.chunks(per_role).map(of).collect();
+        let keys = KeySet::union(roles.iter());
+        prop_assert!(keys.bounds().eq(of(&permitted).bounds()));
         // Longer and larger than any bound, so that every gap holds one of these.
         let all = (0..64_u8).map(|n| [n / 16, n / 4 % 4, n % 4]);
         let mut all = all.flat_map(|key| (1..=3).map(move |length| key[..length].to_vec()));
