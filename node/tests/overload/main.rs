@@ -2,7 +2,8 @@
 //! clients, up to the documented numbers of connections and watchers. No node may be killed, and a
 //! well-behaved client and a slow one must get the right results. It needs root.
 //! [`ordinary`] checks the opposite: that no limit stops an ordinary load. [`pool`] checks both on etcd
-//! nodes that are full of keys, and [`lock_out`] that they still serve new clients.
+//! nodes that are full of keys, and [`lock_out`] that they still serve new clients. [`largest`] takes each
+//! call to the largest input that the limits allow.
 //!
 //! | Variable | Meaning |
 //! |---|---|
@@ -12,6 +13,7 @@
 
 mod cgroup_v2;
 mod etcd;
+mod largest;
 mod lock_out;
 mod logs;
 mod ordinary;
