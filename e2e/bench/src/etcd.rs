@@ -180,7 +180,7 @@ async fn measure(
         .collect();
     let theirs: Vec<&str> = members.iter().map(|member| member.url.as_str()).collect();
     let theirs = theirs.join(",");
-    let mut pair = LoopbackCluster::start(node, 2, Some(directory))
+    let pair = LoopbackCluster::start(node, 2, Some(directory))
         .await
         .map_err(|error| {
             Error::Unexpected(format!("cannot start two nodes on loopback: {error:#}"))

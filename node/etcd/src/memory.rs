@@ -67,8 +67,6 @@ struct Used {
     history: AtomicU64,
     /// Whether the current revision is the compacted one.
     is_fully_compacted: AtomicBool,
-    /// The size of the state at the last compaction.
-    at_compaction: AtomicU64,
     inline_reads: OnceLock<Semaphore>,
 }
 

@@ -103,7 +103,9 @@ fn damaged_only_copy_is_left_in_place() {
 fn torn_journal_without_a_sync_mark_is_truncated_only_if_the_log_has_the_rest() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let volume = used_volume(dir.path());
-    let (mut state, _) = opened(&volume, false).expect("open the state");
+    let engine = FjallEngine::open(&volume.engine_dir(), &engine_options());
+    let state = EtcdState::open(Arc::new(engine.expect("open the tables")));
+    let mut state = state.expect("open the state");
     let next = Position::new(Epoch(ENTRIES + 1), Index(ENTRIES + 1));
     state.apply(&[Entry::open(next)]).expect("disk I/O");
     drop(state);

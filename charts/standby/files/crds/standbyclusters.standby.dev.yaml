@@ -52,7 +52,7 @@ spec:
             description: 'A replicated storage cluster: one primary, a synchronous standby that has every acknowledged write, and asynchronous read replicas.'
             properties:
               backup:
-                description: Continuous backup to object storage or a PVC. Raises the format level to 2.
+                description: Continuous backup to object storage or a PVC.
                 properties:
                   archiveInterval:
                     default: 10s
@@ -983,7 +983,7 @@ spec:
                   message: nodePort needs serviceType NodePort or LoadBalancer
                   rule: '!has(self.nodePort) || self.serviceType != ''ClusterIP'''
               formatLevel:
-                description: Raises the format level to this, after which older node images cannot open the volumes. Level 5 converts etcd's data to segments, one node at a time. A new etcd cluster starts at 5, unless this is lower.
+                description: Raises the format level to this. 1 to 5 all mean 5, which every cluster has.
                 format: int32
                 maximum: 5.0
                 minimum: 1.0

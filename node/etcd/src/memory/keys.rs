@@ -56,20 +56,6 @@ impl Memory {
             && !self.used.is_fully_compacted.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn record_compaction(&self, state: Footprint) {
-        self.used
-            .at_compaction
-            .store(state.total(), Ordering::Relaxed);
-    }
-
-    /// Whether the state has grown since the last compaction, and well past the size at which a
-    /// primary refuses writes. That happens on a follower whose deletions lag behind the primary's.
-    pub(crate) fn needs_sweep(&self) -> bool {
-        let state = self.state_bytes();
-        state > load(&self.used.at_compaction)
-            && state.saturating_sub(self.state_max()) / 2 >= self.overdraft_bytes()
-    }
-
     /// Whether at most an eighth of the state's share is left and a compaction is likely to free
     /// memory.
     pub(crate) fn needs_compaction(&self) -> bool {

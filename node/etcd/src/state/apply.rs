@@ -102,9 +102,7 @@ impl EtcdState {
         if self.head.compacted != before.compacted {
             // Start the sweep only now: until the group is published, readers are below the
             // compacted revision.
-            let mut core = self.shared.core.write();
-            self.shared.memory.record_compaction(core.footprint());
-            core.sweep = Some(Sweep {
+            self.shared.core.write().sweep = Some(Sweep {
                 revision: self.head.compacted,
                 after: None,
             });

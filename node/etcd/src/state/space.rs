@@ -80,11 +80,10 @@ impl Shared {
         self.space.swept.store(retained, Ordering::Relaxed);
     }
 
-    /// Whether a compaction has deletions to do now. Unless memory is short, the deletions wait for
-    /// running listings.
+    /// Whether a compaction has deletions to do now. They wait for running listings.
     pub fn can_sweep(&self) -> bool {
         let pending = self.pending_sweep();
-        pending.is_some_and(|revision| self.memory.needs_sweep() || !self.is_pinned_below(revision))
+        pending.is_some_and(|revision| !self.is_pinned_below(revision))
     }
 
     /// The revision of the compaction whose deletions are unfinished.

@@ -3,7 +3,6 @@
 use std::fs;
 use std::ops::Bound;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -531,68 +530,6 @@ fn corrupt_sealed_journal_fails_every_open() {
     fs::write(&sealed, "").unwrap();
     fs::hard_link(&sealed, dir.path().join("1/0-60.sealed")).unwrap();
     assert!(open().unwrap_err().is_corruption());
-}
-
-#[test]
-fn damaged_manifest_fails_the_open_and_loses_no_table() {
-    let dir = tempfile::tempdir().unwrap();
-    let options = FjallOptions::default();
-    let flushing = FjallOptions {
-        memtable_bytes: 100,
-        ..FjallOptions::default()
-    };
-    let engine = FjallEngine::open(dir.path(), &flushing).unwrap();
-    let large = (b"flushed".to_vec(), Some(vec![7; 100]));
-    engine.write(batch(&[large])).unwrap();
-    let started = Instant::now();
-    while !dir.path().join("1/keyspaces/1/tables/0").exists() {
-        assert!(started.elapsed() < Duration::from_mins(1), "no flush");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    engine.write(one("journaled")).unwrap();
-    engine.persist().unwrap();
-    drop(engine);
-    let list = |dir: &Path| {
-        fs::read_dir(dir)
-            .unwrap()
-            .map(|entry| entry.unwrap().path())
-    };
-    let mut files = Vec::new();
-    // A start removes the replaced manifests, but a merge that it resumes replaces another.
-    for _ in 0..10 {
-        drop(open(dir.path()));
-        files = vec![dir.path().join("1/version")];
-        for keyspace in list(&dir.path().join("1/keyspaces")) {
-            files.extend(list(&keyspace).filter(|path| path.is_file()));
-        }
-        if files.len() == 7 {
-            break;
-        }
-    }
-    assert_eq!(files.len(), 7);
-    for file in files {
-        let intact = fs::read(&file).unwrap();
-        let is_refused = |damaged: Option<&[u8]>| {
-            damaged
-                .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
-                .unwrap();
-            let opened = FjallEngine::open(dir.path(), &options).map(|engine| keys(&engine));
-            fs::write(&file, &intact).unwrap();
-            match &opened {
-                Ok(keys) => assert_eq!(keys, &["flushed", "journaled"]),
-                Err(error) => assert!(error.is_corruption(), "{}: {error}", file.display()),
-            }
-            opened.is_err()
-        };
-        assert!(is_refused(None) && is_refused(Some(&intact[..intact.len() / 2])));
-        for at in (0..intact.len()).step_by(intact.len() / 20 * 3 + 1) {
-            let mut flipped = intact.clone();
-            flipped[at] ^= 0x41;
-            let is_harmless = file.ends_with("current") && at >= 8;
-            assert_eq!(is_refused(Some(&flipped)), !is_harmless, "{at}");
-        }
-    }
-    assert_eq!(keys(&open(dir.path())), ["flushed", "journaled"]);
 }
 
 #[test]

@@ -86,6 +86,8 @@ fn a_pod_that_cannot_convert_is_rolled_back_although_writes_continue() {
     for (message, expected) in [("no disk", ""), (CANNOT_CONVERT, "db-3 LastHealthy")] {
         let mut observation = with_new_spec();
         observation.fail_to_start(3, message);
+        let peers = &mut observation.report_of(1).peers;
+        peers.retain(|peer| peer.node.name != "db-3");
         observation.pod_of(3).built_from = Some("new".into());
         let tracker = &mut Tracker::default();
         assert_eq!(replaced(&observation, tracker, 10), expected);

@@ -76,9 +76,12 @@ fn the_first_view_has_level_5_despite_an_outdated_pod_and_a_lower_spec() {
     driver.world.cluster.desired.format_level = 1;
     driver.world.pod_of(2).built_from = Some("old".into());
     driver.start();
-    driver.send(Input::ViewRead {
-        result: Ok(None),
-        watermark: None,
-    });
+    // The view is read again before it is written.
+    for _ in 0..2 {
+        driver.send(Input::ViewRead {
+            result: Ok(None),
+            watermark: None,
+        });
+    }
     assert_eq!(view::level(&driver.pending_write()), 5);
 }

@@ -475,9 +475,4 @@ fn a_sweep_does_not_wait_while_the_keys_outgrow_their_memory() {
         grow(&mut m);
     }
     assert!(memory.is_full());
-
-    m.compact(4).unwrap();
-    assert!(!m.state.clean_up().unwrap(), "the keys have not grown");
-    grow(&mut m);
-    assert!(m.state.clean_up().unwrap());
 }

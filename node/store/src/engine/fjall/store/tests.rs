@@ -133,3 +133,61 @@ fn the_last_owner_of_a_merged_table_deletes_it() {
     drop(pinned);
     await_condition(|| paths.iter().all(|path| fs::metadata(path).is_err()));
 }
+
+#[test]
+fn damaged_manifest_fails_the_open_and_loses_no_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = FjallOptions::with_hot_keys_from(b"l");
+    let keys = |engine: &FjallEngine| -> Vec<_> {
+        let pairs = engine.range(Bound::Unbounded, Bound::Unbounded);
+        pairs.map(|pair| pair.unwrap().0).collect()
+    };
+    let engine = open(dir.path());
+    write(&engine, b"flushed", Some(vec![7]));
+    engine.flush();
+    engine.store().keyspaces.main.major_compact().unwrap();
+    write(&engine, b"journaled", Some(vec![7]));
+    engine.persist().unwrap();
+    drop(engine);
+    let list = |dir: &Path| {
+        fs::read_dir(dir)
+            .unwrap()
+            .map(|entry| entry.unwrap().path())
+    };
+    let mut files = Vec::new();
+    // A start removes the replaced manifests, but a merge that it resumes replaces another.
+    for _ in 0..10 {
+        drop(open(dir.path()));
+        files = vec![dir.path().join("1/version")];
+        for keyspace in list(&dir.path().join("1/keyspaces")) {
+            files.extend(list(&keyspace).filter(|path| path.is_file()));
+        }
+        if files.len() == 7 {
+            break;
+        }
+    }
+    assert_eq!(files.len(), 7);
+    for file in files {
+        let intact = fs::read(&file).unwrap();
+        let is_refused = |damaged: Option<&[u8]>| {
+            damaged
+                .map_or_else(|| fs::remove_file(&file), |bytes| fs::write(&file, bytes))
+                .unwrap();
+            let opened = FjallEngine::open(dir.path(), &options).map(|engine| keys(&engine));
+            fs::write(&file, &intact).unwrap();
+            match &opened {
+                Ok(keys) => assert_eq!(keys, &["flushed", "journaled"]),
+                Err(error) => assert!(error.is_corruption(), "{}: {error}", file.display()),
+            }
+            opened.is_err()
+        };
+        assert!(is_refused(None) && is_refused(Some(&intact[..intact.len() / 2])));
+        for at in (0..intact.len()).step_by(intact.len() / 20 * 3 + 1) {
+            let mut flipped = intact.clone();
+            flipped[at] ^= 0x41;
+            let is_harmless = file.ends_with("current") && at >= 8;
+            assert_eq!(is_refused(Some(&flipped)), !is_harmless, "{at}");
+        }
+    }
+    assert_eq!(keys(&open(dir.path())), ["flushed", "journaled"]);
+}
