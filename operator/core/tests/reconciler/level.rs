@@ -1,7 +1,7 @@
 //! The format level is recorded beside the view before any node receives it.
 
 use standby_api::{StandbyView, StandbyViewSpec, names};
-use standby_operator_core::reconciler::{Effect, Input};
+use standby_operator_core::reconciler::{Effect, Input, ViewWrite};
 use standby_operator_core::resources::view;
 
 use super::driver::Driver;
@@ -83,5 +83,8 @@ fn the_first_view_has_level_5_despite_an_outdated_pod_and_a_lower_spec() {
             watermark: None,
         });
     }
-    assert_eq!(view::level(&driver.pending_write()), 5);
+    let Some(Effect::WriteView(ViewWrite::Create(object))) = driver.effects.last() else {
+        panic!("no first view: {:?}", driver.effects);
+    };
+    assert_eq!(view::level(object), 5);
 }
