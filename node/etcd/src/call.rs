@@ -166,7 +166,7 @@ impl Call {
 
     /// Closes the connection at once, with all its calls.
     fn close_connection(&self) {
-        self.account().abort.raise(Limit::SlowClient);
+        _ = self.account().abort.set(Limit::SlowClient);
     }
 
     /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.

@@ -130,17 +130,13 @@ impl Memory {
 
     /// The usage at which the node begins to react, which is 0 without a limit.
     pub(crate) fn threshold_bytes(&self) -> u64 {
-        self.used
-            .pool
-            .usage()
-            .map_or(0, |usage| usage.threshold(Pressure::Tight))
+        let usage = self.used.pool.usage();
+        usage.map_or(0, |usage| usage.threshold(Pressure::Tight))
     }
 
     pub(crate) fn pressure(&self) -> Pressure {
-        self.used
-            .pool
-            .usage()
-            .map_or(Pressure::None, |usage| usage.pressure())
+        let usage = self.used.pool.usage();
+        usage.map_or(Pressure::None, |usage| usage.pressure())
     }
 
     pub(crate) fn open_account(&self) -> Arc<Account> {
@@ -154,11 +150,7 @@ impl Memory {
 
     /// Sets the number of connections that the open file limit allows, of which no tenant may take all.
     pub(crate) fn set_connections_max(&self, connections: u64) {
-        self.used
-            .pool
-            .tenants
-            .connections_max
-            .get_or_init(|| connections);
+        _ = self.used.pool.tenants.connections_max.set(connections);
     }
 
     /// What each connected tenant holds.
@@ -170,12 +162,8 @@ impl Memory {
         self.used.pool.charged.of(purpose)
     }
 
-    fn passing_bytes(&self) -> u64 {
-        self.used.pool.charged.passing()
-    }
-
     /// The memory that is charged to clients outside the [budget](Memory::budget).
     pub(crate) fn client_bytes(&self) -> u64 {
-        self.used.pool.charged.lasting() + self.passing_bytes()
+        self.used.pool.charged.lasting() + self.used.pool.charged.passing()
     }
 }

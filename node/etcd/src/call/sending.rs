@@ -254,7 +254,7 @@ impl Holder for Shared {
             }
             Eviction::Abort => {
                 if self.connection.memory.limit().is_some() {
-                    self.connection.account.abort.raise(Limit::SlowClient);
+                    _ = self.connection.account.abort.set(Limit::SlowClient);
                 }
                 sending.unwritten.large_frames = None;
             }

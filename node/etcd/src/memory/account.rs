@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use standby_interface::Limit;
 use standby_interface::budget::Group;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::SetOnce;
 
 use super::admission::{Admission, Stage};
 use super::charged::{Charged, MEMORY_CALL_BYTES, Purpose};
@@ -29,37 +29,14 @@ pub(crate) struct Account {
     /// The open calls of every kind.
     pub calls: AtomicU64,
     pub watch_streams: AtomicU64,
-    /// Asks the client to reconnect.
-    pub reconnect: Signal,
+    /// Asks the client to reconnect, because it has reached this limit.
+    pub reconnect: SetOnce<Limit>,
     /// Closes the connection at once.
-    pub abort: Signal,
+    pub abort: SetOnce<Limit>,
     /// The reclaimer's passes for which the connection's calls have waited for the client.
     pub(super) stalled_passes: AtomicU32,
-    /// The reclaimer's passes since one of the signals was raised.
+    /// The reclaimer's passes since one of the signals was set.
     pub(super) leaving_passes: AtomicU32,
-}
-
-/// Ends a connection because it has reached a limit.
-#[derive(Debug, Default)]
-pub(crate) struct Signal {
-    limit: OnceLock<Limit>,
-    raised: CancellationToken,
-}
-
-impl Signal {
-    pub fn raise(&self, limit: Limit) {
-        self.limit.get_or_init(|| limit);
-        self.raised.cancel();
-    }
-
-    pub fn is_raised(&self) -> bool {
-        self.limit.get().is_some()
-    }
-
-    pub async fn raised(&self) -> Limit {
-        self.raised.cancelled().await;
-        *self.limit.get().expect("the limit is set first")
-    }
 }
 
 impl Account {
@@ -73,8 +50,8 @@ impl Account {
             has_token: Mutex::new(false),
             calls: AtomicU64::new(0),
             watch_streams: AtomicU64::new(0),
-            reconnect: Signal::default(),
-            abort: Signal::default(),
+            reconnect: SetOnce::new(),
+            abort: SetOnce::new(),
             stalled_passes: AtomicU32::new(0),
             leaving_passes: AtomicU32::new(0),
         })
@@ -134,7 +111,7 @@ impl Account {
     }
 
     pub fn is_leaving(&self) -> bool {
-        self.reconnect.is_raised() || self.abort.is_raised()
+        self.reconnect.initialized() || self.abort.initialized()
     }
 
     /// Applies the rules of [admission](super::admission) to this connection.
@@ -160,15 +137,13 @@ impl Account {
         let address = self.owner();
         let tenant = self.tenant.get_or_init(|| pool.tenants.join(name));
         let max = *pool.tenants.connections_max.get().unwrap_or(&u64::MAX);
-        let (share, all) = (
-            self.share(Charged::connections),
-            pool.charged.connections().min(max),
-        );
+        let share = self.share(Charged::connections);
+        let all = pool.charged.connections().min(max);
         match self.admit(Stage::Identified { share, all, max }) {
             Admission::Serve | Admission::Wait => {}
-            Admission::Close => self.abort.raise(Limit::TenantShare),
+            Admission::Close => _ = self.abort.set(Limit::TenantShare),
             Admission::Hold => {
-                self.reconnect.raise(Limit::TenantShare);
+                _ = self.reconnect.set(Limit::TenantShare);
                 // A client that has got as far as a call does not back off, so its next connection is held.
                 if self.last_call.load(Relaxed) > 0 {
                     pool.gate.lock().expect_redial(address);
@@ -210,19 +185,11 @@ impl Charge {
         if bytes == self.bytes {
             return;
         }
-        for charged in [&account.charged, &account.pool.charged] {
-            if bytes > self.bytes {
-                charged.add(self.purpose, bytes - self.bytes);
-            } else {
-                charged.subtract(self.purpose, self.bytes - bytes);
-            }
-        }
+        account.charged.change(self.purpose, self.bytes, bytes);
+        account.pool.charged.change(self.purpose, self.bytes, bytes);
         if let Some(tenant) = account.tenant.get() {
-            // The sum wraps, so this also subtracts.
-            tenant
-                .charged
-                .add(self.purpose, bytes.wrapping_sub(self.tenant_bytes));
-            self.tenant_bytes = bytes;
+            let before = std::mem::replace(&mut self.tenant_bytes, bytes);
+            tenant.charged.change(self.purpose, before, bytes);
         }
         // A request grows as it arrives, so that is progress too.
         let has_advanced = bytes < self.bytes || self.purpose == Purpose::Request;

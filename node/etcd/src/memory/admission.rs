@@ -76,11 +76,9 @@ impl Gate {
                 let tokens = usage.reserve / 4 / MEMORY_CONNECTION_BYTES;
                 let kept = if is_redial { NEWCOMER_TOKENS } else { 0 };
                 if self.spent + TOKEN_PASSES > (tokens - kept) * TOKEN_PASSES {
-                    let is_held = waited.is_none() || usage.can_hold_connection();
-                    return if is_held {
-                        Admission::Hold
-                    } else {
-                        Admission::Close
+                    return match waited {
+                        Some(_) if !usage.can_hold_connection() => Admission::Close,
+                        _ => Admission::Hold,
                     };
                 }
                 self.spent += TOKEN_PASSES;

@@ -27,11 +27,8 @@ impl Memory {
     /// Counts a call until its task runs; `None` without a limit. A call allocates much of its memory
     /// only then, so a long queue would make the samples too low.
     pub(crate) fn count_queued_call(&self) -> Option<Charge> {
-        self.limit()?;
-        Some(
-            self.own_account()
-                .charge(Purpose::Queued, MEMORY_QUEUED_CALL_BYTES),
-        )
+        let charge = || (self.own_account()).charge(Purpose::Queued, MEMORY_QUEUED_CALL_BYTES);
+        self.limit().map(|_| charge())
     }
 
     pub(crate) fn has_too_many_queued_calls(&self) -> bool {

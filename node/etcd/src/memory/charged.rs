@@ -2,6 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use super::load;
+
 // A charge is a round estimate. It only ranks the holders, and bridges the time until the next sample.
 
 /// Memory charged for a connection's buffers.
@@ -13,8 +15,8 @@ pub(crate) const TABLE_ENTRIES_MIN: u64 = 8;
 /// Memory charged for a call in progress, in addition to its entry.
 pub(crate) const MEMORY_CALL_BYTES: u64 = 8 << 10;
 
-/// What memory is charged for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What memory is charged for. The lasting purposes precede [`Purpose::Call`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
     Connection,
     /// A watcher, or a call that may stay open for days.
@@ -34,31 +36,20 @@ pub(crate) enum Purpose {
 }
 
 impl Purpose {
-    const LASTING: [Self; 3] = [Self::Connection, Self::Stream, Self::Table];
-    const PASSING: [Self; 5] = [
-        Self::Call,
-        Self::Queued,
-        Self::Request,
-        Self::Write,
-        Self::Frame,
-    ];
-
     pub(super) fn is_passing(self) -> bool {
-        Self::PASSING.contains(&self)
+        self >= Self::Call
     }
 }
 
 /// The charged bytes for each [`Purpose`].
 #[derive(Debug, Default)]
-pub(super) struct Charged([AtomicU64; Purpose::LASTING.len() + Purpose::PASSING.len()]);
+pub(super) struct Charged([AtomicU64; Purpose::Frame as usize + 1]);
 
 impl Charged {
-    pub fn add(&self, purpose: Purpose, bytes: u64) {
-        self.0[purpose as usize].fetch_add(bytes, Relaxed);
-    }
-
-    pub fn subtract(&self, purpose: Purpose, bytes: u64) {
-        self.0[purpose as usize].fetch_sub(bytes, Relaxed);
+    /// Replaces a charge of `before` bytes by one of `after` bytes.
+    pub fn change(&self, purpose: Purpose, before: u64, after: u64) {
+        // The sum wraps, so this also subtracts.
+        self.0[purpose as usize].fetch_add(after.wrapping_sub(before), Relaxed);
     }
 
     pub fn of(&self, purpose: Purpose) -> u64 {
@@ -70,16 +61,10 @@ impl Charged {
     }
 
     pub fn lasting(&self) -> u64 {
-        Purpose::LASTING
-            .into_iter()
-            .map(|purpose| self.of(purpose))
-            .sum()
+        self.0[..Purpose::Call as usize].iter().map(load).sum()
     }
 
     pub fn passing(&self) -> u64 {
-        Purpose::PASSING
-            .into_iter()
-            .map(|purpose| self.of(purpose))
-            .sum()
+        self.0[Purpose::Call as usize..].iter().map(load).sum()
     }
 }

@@ -73,8 +73,8 @@ impl Memory {
                 pool.gate.lock().expect_redial(account.owner());
             }
             match reaction {
-                Some(Reaction::Reconnect(limit)) => account.reconnect.raise(limit),
-                Some(Reaction::Abort) => account.abort.raise(Limit::LargestHolder),
+                Some(Reaction::Reconnect(limit)) => _ = account.reconnect.set(limit),
+                Some(Reaction::Abort) => _ = account.abort.set(Limit::LargestHolder),
                 None => {}
             }
         }

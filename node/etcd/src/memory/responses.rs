@@ -44,9 +44,8 @@ impl Memory {
 
     /// The memory that one response may take, unless it is a listing.
     pub(crate) fn response_max(&self) -> u64 {
-        self.used
-            .response_max(self.passing_bytes())
-            .unwrap_or(u64::MAX)
+        let passing_bytes = self.used.pool.charged.passing();
+        self.used.response_max(passing_bytes).unwrap_or(u64::MAX)
     }
 
     /// The memory for one revision's watch events, or for the values that a write returns. It is half

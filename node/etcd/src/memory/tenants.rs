@@ -33,16 +33,15 @@ impl Tenants {
     pub fn join(&self, name: &str) -> Arc<Tenant> {
         let mut by_name = self.by_name.lock();
         let tenant = by_name.entry(name.to_owned()).or_default();
-        tenant
-            .charged
-            .add(Purpose::Connection, MEMORY_CONNECTION_BYTES);
+        let charged = &tenant.charged;
+        charged.change(Purpose::Connection, 0, MEMORY_CONNECTION_BYTES);
         Arc::clone(tenant)
     }
 
     pub fn leave(&self, tenant: &Tenant) {
         let mut by_name = self.by_name.lock();
         let charged = &tenant.charged;
-        charged.subtract(Purpose::Connection, MEMORY_CONNECTION_BYTES);
+        charged.change(Purpose::Connection, MEMORY_CONNECTION_BYTES, 0);
         if charged.connections() == 0 {
             by_name.retain(|_, other| other.charged.connections() > 0);
         }

@@ -123,7 +123,7 @@ impl Closing<'_> {
         let port = self.port;
         let source = self.address.map(|address| address.ip());
         tokio::select! {
-            limit = self.connection.account.reconnect.raised() => Reason::Memory(limit),
+            &limit = self.connection.account.reconnect.wait() => Reason::Memory(limit),
             () = self.eviction.cancelled() => Reason::Idle,
             () = self.generation.closing.cancelled() => Reason::PortClosing,
             _ = port.departures.of(source) => Reason::RelayLeaving,
@@ -142,7 +142,7 @@ impl Closing<'_> {
             }
         };
         tokio::select! {
-            limit = self.connection.account.abort.raised() => limit.record(self.address),
+            &limit = self.connection.account.abort.wait() => limit.record(self.address),
             () = evicted_unused => {}
             () = self.generation.closed.cancelled() => {}
         }

@@ -247,7 +247,7 @@ impl<S: Handler> Connection<S> {
         let eviction = self.slot.eviction();
         let handshake = tokio::select! {
             () = eviction.cancelled() => return,
-            limit = self.shared.account.reconnect.raised() => return limit.record(self.address),
+            &limit = self.shared.account.reconnect.wait() => return limit.record(self.address),
             () = generation.closing.cancelled() => return,
             // Boxed, so that an established connection does not keep the memory for its handshake.
             handshake = Box::pin(tls.handshake(stream, &self.server.handshakes, &self.server.memory)) => handshake,

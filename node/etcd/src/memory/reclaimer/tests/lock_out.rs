@@ -2,7 +2,6 @@
 //! newcomer connects, watches and writes unthrottled within seconds. Only a largest owner pays for that, and
 //! the evictions end. Newcomers and bystanders may have a load's user, address and size.
 
-use futures::FutureExt as _;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -234,7 +233,7 @@ impl Node {
             assert!(habit != Habit::Healthy, "{}: a bystander left", self.case);
             let charged = &client.account.charged;
             let held = before[usize::from(owner)];
-            let is_fair = match client.account.reconnect.raised().now_or_never() {
+            let is_fair = match client.account.reconnect.get().copied() {
                 None => charged.passing() > 0,
                 Some(Limit::StreamTables) => charged.of(Purpose::Table) > 0,
                 // The newcomer counts toward its owner too.
@@ -247,7 +246,7 @@ impl Node {
             }
         }
         self.clients.retain(|client| {
-            !client.is_leaving() || (client.ignores_goaway && !client.account.abort.is_raised())
+            !client.is_leaving() || (client.ignores_goaway && !client.account.abort.initialized())
         });
         if are_waiting_first {
             self.retry_waiting();
