@@ -8,11 +8,12 @@ mod grpc;
 mod zeo;
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::LocalBoxFuture;
-use standby_testkit::{Cgroup, ClusterSpec, Interface, LoopbackCluster, peak_mib};
+use standby_testkit::{Cgroup, ClusterSpec, Interface, LoopbackCluster, Polling, peak_mib};
+use tokio::net::TcpStream;
 
 use crate::{logs, node_binary, take_machine};
 
@@ -20,6 +21,8 @@ const PRIMARY: usize = 0;
 const STANDBY: usize = 1;
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
+/// An unoptimized node is slow to apply the largest transaction, and to start after it.
+const POLLING: Polling = Polling::new(Duration::from_mins(5), 20);
 
 /// One dimension of the input.
 struct Row {
@@ -73,6 +76,12 @@ impl Nodes {
     async fn launch(&mut self, at: usize) -> Result<()> {
         self.cluster.launch(at)?;
         self.groups[at].add(self.pid(at)?)?;
+        let has_started = async || {
+            ensure!(self.cluster.is_running(at)?, "node-{at} has exited");
+            let address = self.cluster.node(at).control_address();
+            Ok(TcpStream::connect(address).await.ok().map(drop))
+        };
+        POLLING.find("the control port", has_started).await?;
         self.cluster.attach(at).await
     }
 
@@ -81,9 +90,11 @@ impl Nodes {
         let commit = self.cluster.fresh_report(PRIMARY).await?.commit_index;
         let mut peaks = Vec::new();
         for at in [PRIMARY, STANDBY] {
-            let applied =
-                (self.cluster).wait(at, "all entries", |report| report.applied_index >= commit);
-            applied.await?;
+            let has_applied = async || {
+                let report = self.cluster.fresh_report(at).await?;
+                Ok((report.applied_index >= commit).then_some(()))
+            };
+            POLLING.find("all entries", has_applied).await?;
             peaks.push(peak_mib(self.pid(at)?)?);
         }
         Ok(peaks)

@@ -1,7 +1,7 @@
 //! Undo, with and without merges by the client.
 
 use base64::Engine as _;
-use standby_zeo_protocol::{Dict, Oid, Tid, Value};
+use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_transfer::Client;
 use standby_zeo_transfer::client::TransactionId;
 
@@ -95,13 +95,10 @@ async fn an_undo_does_not_wait_for_the_memory_of_its_own_vote() {
     let node = Node::start();
     let mut client = node.client().await;
     let revisions = revisions(&mut client, "app\nPage").await;
-    let large_id = Value::Bytes(vec![0; 2 << 20].into());
-    client.one_way(
-        "tpc_begin",
-        (&large_id, "", "", Dict(&[]), Value::None, " "),
-    );
+    let id = client.begin();
     let undo_id = base64::engine::general_purpose::STANDARD.encode(revisions[3].0.to_bytes());
-    client.one_way("undoa", (undo_id.as_bytes(), &large_id));
-    let voted = client.call("vote", (&large_id,)).await.unwrap();
+    client.one_way("undoa", (undo_id.as_bytes(), id));
+    let padding = Value::Bytes(vec![0; 2 << 20].into());
+    let voted = client.call("vote", (id, padding)).await.unwrap();
     assert_eq!(voted, Value::List(vec![X.into()]));
 }
