@@ -1,5 +1,5 @@
 //! Compares files with the last release, which passed every check. The default tier does not vet
-//! the Go modules that are still the same.
+//! the Go modules whose sources are still the same.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,11 +7,8 @@ use std::process::Command;
 /// Names the release's commit. The file is read as text, because xtask must compile without that crate.
 const RELEASED: &str = "e2e/dist/src/released.rs";
 
-/// A new version of Go is required in all modules at once, and vetting them all takes too long for
-/// the default tier.
-const IGNORE_GO_VERSION: &str = "--ignore-matching-lines=^go [0-9.]*$";
-
-/// Whether the files of `directory` below `root` equal those of the last release.
+/// Whether the Go sources of `directory` below `root` equal those of the last release. Go and the
+/// dependencies are updated in all modules at once, and vetting them all takes too long for the default tier.
 /// In doubt, as in a shallow clone, they do not.
 pub fn is_unchanged(root: &Path, directory: &Path) -> bool {
     let prints_nothing = |arguments: &[&str]| {
@@ -19,12 +16,12 @@ pub fn is_unchanged(root: &Path, directory: &Path) -> bool {
         git.current_dir(root)
             .args(arguments)
             .arg("--")
-            .arg(directory);
+            .arg(directory.join("*.go"));
         git.output()
             .is_ok_and(|output| output.status.success() && output.stdout.is_empty())
     };
     let source = std::fs::read_to_string(root.join(RELEASED)).unwrap_or_default();
-    commit_in(&source).is_some_and(|commit| prints_nothing(&["diff", IGNORE_GO_VERSION, commit]))
+    commit_in(&source).is_some_and(|commit| prints_nothing(&["diff", commit]))
         && prints_nothing(&["ls-files", "--others", "--exclude-standard"])
 }
 

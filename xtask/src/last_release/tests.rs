@@ -21,7 +21,7 @@ fn only_files_that_are_known_to_be_released_are_unchanged() {
         std::fs::write(path, text).unwrap();
     };
     let is_same = |path: &str| is_unchanged(root.path(), Path::new(path));
-    for path in ["same/a", "edited/a", "extended/a"] {
+    for path in ["same/a.go", "edited/below/a.go", "extended/a.go"] {
         write(path, "old\n");
     }
     write("same/go.mod", "module same\n\ngo 1.26.0\n");
@@ -34,8 +34,8 @@ fn only_files_that_are_known_to_be_released_are_unchanged() {
 
     release(&git("rev-parse HEAD"));
     write("same/go.mod", "module same\n\ngo 1.27.0\n");
-    write("edited/a", "new\n");
-    write("extended/b", "");
+    write("edited/below/a.go", "new\n");
+    write("extended/b.go", "");
     assert!(is_same("same"));
     assert!(!is_same("edited") && !is_same("extended"));
 }
