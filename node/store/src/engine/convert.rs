@@ -15,9 +15,14 @@ use crate::limits::{
     CONVERT_BATCH_BYTES, CONVERT_PAIR_OVERHEAD_BYTES, CONVERT_RESERVE_BYTES, SUMMARIES_DIVISOR,
 };
 
-/// Fails, and names the missing bytes, unless the disk has space for a copy of `tables`.
-pub(super) fn check_space(tables: &Database, options: &FjallOptions) -> Result<(), EngineError> {
-    let free_bytes = tables.store.disk().map_err(io_error)?.free_bytes;
+/// Fails, and names the missing bytes, unless the disk has space for a copy of `tables`, once
+/// an unfinished resync of `resync_bytes` is removed.
+pub(super) fn check_space(
+    tables: &Database,
+    resync_bytes: u64,
+    options: &FjallOptions,
+) -> Result<(), EngineError> {
+    let free_bytes = tables.store.disk().map_err(io_error)?.free_bytes + resync_bytes;
     // No record takes twice its space in a table, so the scan can be saved.
     if free_bytes >= 2 * tables.disk_bytes() + CONVERT_RESERVE_BYTES {
         return Ok(());

@@ -75,18 +75,22 @@ impl FjallEngine {
             bytes = tables.disk_bytes(),
             "copying the state from tables into segments"
         );
-        self.abort_resync();
+        let cannot_convert = |error: EngineError| {
+            let cause = error.cause_message();
+            EngineError::new(error.kind(), format!("{CANNOT_CONVERT}: {cause}"))
+        };
+        let resync_bytes = self
+            .resync_database()
+            .map_or(0, |resync| resync.disk_bytes());
+        convert::check_space(&tables, resync_bytes, &self.options).map_err(cannot_convert)?;
         let copy = || {
-            convert::check_space(&tables, &self.options)?;
             let segments = self.create_replacement()?;
             convert::copy(&tables, &segments)?;
             segments.persist()
         };
-        copy().map_err(|error| {
-            self.abort_resync();
-            let cause = error.cause_message();
-            EngineError::new(error.kind(), format!("{CANNOT_CONVERT}: {cause}"))
-        })?;
+        copy()
+            .inspect_err(|_| self.abort_resync())
+            .map_err(cannot_convert)?;
         self.finish_resync()?;
         tracing::info!(
             took_ms = started.elapsed().as_millis(),

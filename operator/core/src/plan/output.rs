@@ -54,6 +54,8 @@ pub struct Plan {
     pub failed_trials: Vec<String>,
     /// The nodes whose failure, in this plan or an earlier one, was not the fault of the spec.
     pub excused_trials: Vec<String>,
+    /// The nodes whose volume has tables, and which have not started with the current spec yet.
+    pub unconverted: Vec<String>,
     /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
     pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
@@ -121,6 +123,7 @@ impl Plan {
             healthy_nodes: Vec::new(),
             failed_trials: Vec::new(),
             excused_trials: Vec::new(),
+            unconverted: Vec::new(),
             storage: StoragePlan::default(),
             min_available: None,
             groups: Vec::new(),

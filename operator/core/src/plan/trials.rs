@@ -193,6 +193,7 @@ pub(super) fn assign_blame(
     now: Micros,
 ) {
     tracker.blame.count_attempts(&plan.actions);
+    plan.unconverted = tracker.tables_bytes.keys().cloned().collect();
     for (name, facts) in &observation.nodes {
         if plan.failed_trials.contains(name) {
             tracker.blame.accuse(name);

@@ -164,11 +164,14 @@ impl PodSpecs {
         self.healthy
             .retain(|entry| with_groups(cluster).any(|spec| spec.group == entry.group));
         // A replica that is down does not count, or it could preserve a spec that the data has long outgrown.
+        // The exception is one that may need the old image to open its volume.
         let may_still_fail = |name: &&String| {
             if observation.view_needs(name) {
                 !plan.healthy_nodes.contains(name)
+            } else if observation.live_by_name(name).is_some() {
+                is_outdated(observation, name)
             } else {
-                is_outdated(observation, name) && observation.live_by_name(name).is_some()
+                plan.unconverted.contains(name)
             }
         };
         self.previous.retain(|entry| {

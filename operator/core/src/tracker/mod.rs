@@ -21,7 +21,7 @@ mod volume_sizes;
 use std::collections::BTreeMap;
 
 use standby_api::reasons::{Fault, Phase};
-use standby_api::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
+use standby_api::{CommittedStatus, FailoverStatus, Interface, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 use self::blame::Blame;
@@ -47,6 +47,7 @@ use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
 use crate::limits;
 use crate::model::{Moment, NodeFacts, NodeReport, NodeRole, Observation, PhaseExt};
+use crate::rules::rollout::is_outdated;
 
 /// Maximum number of suspicion-based failovers kept. It exceeds any allowed `failover.limit`.
 const SUSPICION_FAILOVERS_MAX: usize = 32;
@@ -234,10 +235,17 @@ impl Tracker {
     }
 
     fn observe_tables(&mut self, observation: &Observation) {
+        // A node reports its tables only for a while after its level is raised, so its old pod keeps the entry.
+        let is_converted = |name: &str| {
+            observation.live_by_name(name).is_some() && !is_outdated(observation, name)
+        };
         self.tables_bytes
-            .retain(|name, _| observation.wanted(name) && observation.live_by_name(name).is_none());
-        let reports = observation.live_reports();
-        let with_tables = reports.filter(|report| report.storage.awaits_conversion);
+            .retain(|name, _| observation.wanted(name) && !is_converted(name));
+        let is_etcd = observation.cluster.desired.interface == Interface::Etcd;
+        let with_tables = observation.live_reports().filter(|report| {
+            report.storage.awaits_conversion
+                || (is_etcd && (1..limits::LEVEL_MIN).contains(&report.level))
+        });
         self.tables_bytes.extend(
             with_tables.map(|report| (report.node.name.clone(), report.storage.data_bytes)),
         );

@@ -1,7 +1,8 @@
 //! The simulated scheduler, kubelets and volume provisioner.
 
 use standby_api::SpreadPolicy;
-use standby_core::{Epoch, Index, Position};
+use standby_core::texts::CANNOT_CONVERT;
+use standby_core::{Epoch, FOREIGN_VOLUME_MESSAGE, Index, Position};
 use standby_operator_core::model::NodeRole;
 use standby_operator_core::resources::pod::requires_host_spread;
 
@@ -86,7 +87,7 @@ impl Sim {
             && !self.lacks_secret(pod)
             && !self.cannot_pull(name)
             && !self.is_pulling(name)
-            && !self.has_found_foreign_volume(name);
+            && self.volume_refusal(name).is_none();
         if let Some(host) = pod.host.clone().filter(|_| can_start) {
             self.start(name, host);
         }
@@ -197,11 +198,16 @@ impl Sim {
             && !self.cannot_pull(name)
     }
 
-    /// Whether the container has exited because its volume belongs to another cluster.
-    pub(super) fn has_found_foreign_volume(&self, name: &str) -> bool {
-        let volume = self.volume(name);
-        self.pods[name].last_run.is_some()
-            && volume.is_some_and(|volume| volume.cluster != cluster_id().0)
+    /// The container's last words, if it has exited because it cannot open its volume.
+    pub(super) fn volume_refusal(&self, name: &str) -> Option<String> {
+        let pod = &self.pods[name];
+        pod.last_run?;
+        if self.volume(name)?.cluster != cluster_id().0 {
+            return Some(format!(
+                "--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee"
+            ));
+        }
+        (self.unconvertible.get(name) == Some(&pod.image)).then(|| CANNOT_CONVERT.to_owned())
     }
 
     fn start(&mut self, name: &str, host: String) {
@@ -224,7 +230,7 @@ impl Sim {
         pod.exit_unreported = false;
         self.started.insert(pod.image.clone());
         self.changed = true;
-        if self.has_found_foreign_volume(name) {
+        if self.volume_refusal(name).is_some() {
             self.crash(name);
         }
     }

@@ -124,6 +124,8 @@ pub struct Sim {
     pub quotas: Vec<ResourceQuota>,
     /// The highest memory limit that fits a host, for the hosts that are short of memory.
     pub host_memory: BTreeMap<String, u64>,
+    /// The nodes with tables, each with the image that lacks the space to convert them.
+    pub unconvertible: BTreeMap<String, String>,
     /// Whether other pods have taken the CPU of all hosts, so that no further pod is scheduled.
     pub hosts_lack_cpu: bool,
     /// How long a host takes to pull an image for the first time.
@@ -224,6 +226,7 @@ impl Sim {
             store: Store::default(),
             quotas: Vec::new(),
             host_memory: BTreeMap::new(),
+            unconvertible: BTreeMap::new(),
             hosts_lack_cpu: false,
             pull_ms: 0,
             pulled: BTreeSet::new(),

@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use standby_core::detect::Loss;
-use standby_core::{
-    ClusterId, Epoch, FOREIGN_VOLUME_MESSAGE, Index, Micros, NodeId, Position, View,
-};
+use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, Container, CpuPressure, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
     Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream,
@@ -171,11 +169,7 @@ impl Sim {
             terminated: [id].into(),
             exited: true,
             exit_reason: "Error, exit code 137".into(),
-            termination_message: if self.has_found_foreign_volume(name) {
-                format!("--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee")
-            } else {
-                String::new()
-            },
+            termination_message: self.volume_refusal(name).unwrap_or_default(),
             ..Container::default()
         }
     }
@@ -235,6 +229,7 @@ impl Sim {
             },
             storage: StorageReport {
                 data_bytes: disk.used_bytes + self.store.data,
+                awaits_conversion: self.unconvertible.contains_key(name),
                 quota_used_percent: match pod.etcd_quota {
                     Some(_) => 0,
                     None => u32::try_from(self.store.data * 100 / self.quota_bytes(name)).ok()?,
