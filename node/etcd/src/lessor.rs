@@ -45,6 +45,8 @@ struct Timer {
     deadline: Micros,
     /// Set while a revocation is in flight: the time at which to retry it.
     retry: Option<Micros>,
+    /// Whether an earlier revocation than that one may still take effect.
+    is_in_doubt: bool,
 }
 
 impl Timer {
@@ -153,6 +155,7 @@ impl Term {
                         grant,
                         deadline,
                         retry,
+                        is_in_doubt: false,
                     },
                 );
             }
@@ -322,7 +325,15 @@ impl Lessor {
             let timer = term.timers[&id];
             debug_assert_eq!(timer.due(), due, "the queue holds each timer once");
             let retry = Some(now.plus(Micros::from_millis(LEASE_EXPIRY_RETRY_MS)));
-            term.set(id, Timer { retry, ..timer });
+            let is_in_doubt = timer.retry.is_some();
+            term.set(
+                id,
+                Timer {
+                    retry,
+                    is_in_doubt,
+                    ..timer
+                },
+            );
             expired.push(Expired {
                 id,
                 granted_index: timer.grant.index,
@@ -330,6 +341,24 @@ impl Lessor {
             });
         }
         expired
+    }
+
+    /// Lets the expired lease `id` live on, because its revocation was refused. Otherwise a late
+    /// renewal would wait for that, and hold up the other leases of its stream.
+    pub fn postpone(&self, id: i64) {
+        if let Some(term) = self.term.lock().as_mut()
+            && let Some(&timer) = term.timers.get(&id).filter(|timer| !timer.is_in_doubt)
+        {
+            let (deadline, retry) = (timer.due(), None);
+            term.set(
+                id,
+                Timer {
+                    deadline,
+                    retry,
+                    ..timer
+                },
+            );
+        }
     }
 }
 

@@ -81,6 +81,24 @@ fn failed_revocation_is_retried() {
 }
 
 #[test]
+fn lease_whose_only_revocation_was_refused_can_be_renewed() {
+    let (m, lessor) = promoted(1);
+    let view = m.state.view();
+    for at in [120, 123] {
+        assert_eq!(expired(&lessor, &m, seconds(at)), [1]);
+        lessor.postpone(1);
+    }
+    assert_eq!(lessor.renew(1, &view, seconds(124)), Renewal::Renewed(10));
+
+    // The first of these two revocations may still take effect.
+    for at in [134, 137] {
+        assert_eq!(expired(&lessor, &m, seconds(at)), [1]);
+    }
+    lessor.postpone(1);
+    assert_eq!(lessor.renew(1, &view, seconds(138)), Renewal::Expired);
+}
+
+#[test]
 fn lease_that_reuses_an_id_gets_a_new_deadline() {
     let (mut m, lessor) = promoted(1);
     assert_eq!(expired(&lessor, &m, seconds(120)), [1]);

@@ -11,6 +11,8 @@ pub const AUTH_ITEM_BYTES: usize = 320;
 /// The bytes of a user or role are charged this many times: in its record, and in the indexes of names and
 /// of keys.
 pub const AUTH_RECORD_COPIES: usize = 3;
+/// Under a tenant quota, memory charged for each region that a tenant may write, in the old ledger and in the new.
+pub const LEDGER_WRITER_BYTES: u64 = 80;
 /// The size of a bcrypt hash.
 pub const PASSWORD_HASH_BYTES: usize = 60;
 /// Interval at which the primary reads `--root-password-file`.

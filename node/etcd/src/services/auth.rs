@@ -20,7 +20,7 @@ use crate::pb::commandpb::auth_change::Change;
 use crate::pb::commandpb::{AddUser, Disable, SetPassword};
 use crate::pb::etcdserverpb::auth_server::Auth;
 use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
-use crate::state::Outcome;
+use crate::state::{Outcome, ledger_bytes};
 use crate::trace::AuthChange;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -66,14 +66,28 @@ impl<R: Replication<Outcome>> Node<R> {
         Requester { caller, call }: Requester,
     ) -> Result<bool, EtcdError> {
         self.barrier().await?;
-        if self.view().auth().get().plan(&change)?.is_empty() {
+        let store = self.view().auth().get();
+        let pairs = store.plan(&change)?;
+        if pairs.is_empty() {
             return Ok(false);
         }
         if let Some(limit) = self.view().memory().limit()
             && takes_memory(&change)
-            && self.view().auth().get().memory_bytes() >= limit / AUTH_MEMORY_DIVISOR
         {
-            return Err(AuthError::MemoryFull.into());
+            let mut bytes = store.memory_bytes();
+            // One grant can multiply the ledger, so this counts the result.
+            if self.limits().tenant_quota_bytes.is_some() {
+                let mut changed = AuthStore::clone(&store);
+                for (key, value) in pairs {
+                    changed
+                        .set(&key, value.as_deref())
+                        .map_err(EtcdError::Storage)?;
+                }
+                bytes += ledger_bytes(&changed);
+            }
+            if bytes >= limit / AUTH_MEMORY_DIVISOR {
+                return Err(AuthError::MemoryFull.into());
+            }
         }
         let line = AuthChange::new(&change, call.as_ref().and_then(Call::trace));
         let written = self.write_as(command::auth(change), caller).await;

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use crate::auth::AuthStore;
-use crate::limits::QUOTA_RECORD_BYTES;
+use crate::limits::{LEDGER_WRITER_BYTES, QUOTA_RECORD_BYTES};
 
 /// What some keys take, or a change in that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -59,14 +59,28 @@ pub(crate) struct Ledger {
 /// Only the apply thread changes the ledger. Requests read it without waiting for the index.
 pub(super) type SharedLedger = Arc<RwLock<Ledger>>;
 
+/// The estimated memory of a ledger for the tenants of `auth`. It lists each of them in each of its regions.
+pub(crate) fn ledger_bytes(auth: &AuthStore) -> u64 {
+    let bounds = Vec::from_iter(bounds_of(auth));
+    let position = |bound: &Bytes| bounds.partition_point(|other| *other < bound);
+    let ranges = auth.tenants().flat_map(|(_, user)| user.writable_ranges());
+    let regions = ranges.map(|(start, end)| end.map_or(bounds.len(), position) - position(start));
+    regions.sum::<usize>() as u64 * LEDGER_WRITER_BYTES
+}
+
+fn bounds_of(auth: &AuthStore) -> BTreeSet<&Bytes> {
+    let ranges = auth.tenants().flat_map(|(_, user)| user.writable_ranges());
+    let mut bounds = BTreeSet::new();
+    // Collecting would first copy every tenant's bounds.
+    bounds.extend(ranges.flat_map(|(start, end)| [Some(start), end]).flatten());
+    bounds
+}
+
 impl Ledger {
     /// A ledger for the tenants of `auth`. It keeps the counts of the regions that have not changed.
     fn with_tenants_of(&self, auth: &AuthStore) -> Self {
         let ranges = || auth.tenants().flat_map(|(_, user)| user.writable_ranges());
-        let bounds: BTreeSet<_> = ranges()
-            .flat_map(|(start, end)| [Some(start), end])
-            .flatten()
-            .collect();
+        let bounds = bounds_of(auth);
         let starts: BTreeSet<_> = ranges()
             .flat_map(|(start, end)| {
                 let within = move |bound: &&Bytes| end.is_none_or(|end| *bound < end);

@@ -71,7 +71,7 @@ pub use etcd_file::{Import, ImportError, ImportSummary, write_snapshot};
 pub use events::EventSink;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
-pub(crate) use ledger::Stored;
+pub(crate) use ledger::{Stored, ledger_bytes};
 pub(crate) use listing::{Cursor, Listing, Section, is_listable};
 pub(crate) use range::{has_revision_filters, is_key_order};
 pub(crate) use read_txn::ranges_of;

@@ -87,6 +87,9 @@ impl<R: Replication<Outcome>> Node<R> {
                 let expire = command::expire_lease(id, granted_index, epoch);
                 if let Err(error) = node.write(expire).await {
                     tracing::debug!(lease = id, %error, "cannot revoke an expired lease; will retry");
+                    if error == EtcdError::NoSpaceToDelete {
+                        node.lessor().postpone(id);
+                    }
                 }
                 node.lessor().revoked.notify_waiters();
             })

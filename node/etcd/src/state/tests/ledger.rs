@@ -106,6 +106,34 @@ fn the_counters_equal_a_recount() {
     }
 }
 
+#[test]
+fn each_tenant_is_charged_for_each_region_that_it_may_write() {
+    let mut store = crate::auth::AuthStore::default();
+    let mut apply = |changes: Vec<Change>| {
+        crate::auth::tests::change(&mut store, changes);
+        crate::state::ledger_bytes(&store) / crate::limits::LEDGER_WRITER_BYTES
+    };
+    for name in ["a", "b"] {
+        apply(vec![
+            add_user(name),
+            Change::AddRole(name.to_owned()),
+            grant_role(name),
+        ]);
+    }
+    let keys = (0..10).map(|key| permit("a", Type::Write, &key.to_string(), ""));
+    assert_eq!(apply(keys.collect()), 10);
+    let (user, role) = ("b".to_owned(), "a".to_owned());
+    assert_eq!(
+        apply(vec![Change::GrantRole(AuthUserGrantRoleRequest {
+            user,
+            role
+        })]),
+        20
+    );
+    // One range covers those keys, the gaps between them, and both ends.
+    assert_eq!(apply(vec![permit("b", Type::Write, "\0", "\0")]), 10 + 21);
+}
+
 fn resync(source: &Machine) -> Machine {
     let (position, chunks) = restore::chunks(source);
     let mut copy = Machine::new();
