@@ -142,6 +142,17 @@ fn a_repeated_merge_keeps_the_lock_until_it_stalls_or_times_out() {
 }
 
 #[test]
+fn every_batch_of_the_first_merge_goes_on_without_the_lock() {
+    let mut transaction = storing(X, STALE.read);
+    for (conflicts_left, under_lock) in [(2, false), (1, false), (0, false), (1, true), (0, true)] {
+        (0..conflicts_left).for_each(|_| transaction.split_merge());
+        transaction.count_vote();
+        assert_eq!(transaction.merges_under_lock(), under_lock);
+        assert_eq!(transaction.merge_timeout() > LOCK_KEPT, under_lock);
+    }
+}
+
+#[test]
 fn the_ninth_vote_with_conflicts_fails() {
     let mut coordinator = coordinator();
     let mut transaction = storing(X, STALE.read);

@@ -106,6 +106,8 @@ pub struct Transaction {
     blob_stages: Vec<StageId>,
     oldest_undone: Option<Tid>,
     votes: u32,
+    /// The votes that hand out the first merge, which may need several batches.
+    first_merge_votes: u32,
 }
 
 impl Transaction {
@@ -123,6 +125,7 @@ impl Transaction {
             blob_stages: Vec::new(),
             oldest_undone: None,
             votes: 0,
+            first_merge_votes: 1,
         }
     }
 
@@ -401,15 +404,22 @@ impl Transaction {
         self.votes < VOTES_MAX
     }
 
+    /// Notes that the current vote leaves some of its conflicts to the next one.
+    pub(crate) fn split_merge(&mut self) {
+        if self.votes + 1 == self.first_merge_votes {
+            self.first_merge_votes += 1;
+        }
+    }
+
     /// Whether storing a merged object renews the lock. The first merge may be long, and goes on
     /// without the lock; later ones cover only what others have changed again meanwhile.
     pub fn merges_under_lock(&self) -> bool {
-        self.votes > 1
+        self.votes > self.first_merge_votes
     }
 
     /// How long the lock is kept for the client's next merged object or vote.
     pub(super) fn merge_timeout(&self) -> Duration {
-        LOCK_KEPT * self.votes
+        LOCK_KEPT * (1 + self.votes.saturating_sub(self.first_merge_votes))
     }
 
     /// The ID of a transaction that is copied from another storage.

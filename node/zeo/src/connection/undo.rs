@@ -129,7 +129,7 @@ impl Connection {
         if merges.count > 0 && !self.draft()?.transaction.count_vote() {
             return Err(failure(
                 None,
-                "too many merges of one object; undo fewer transactions at once",
+                "too many merges; undo fewer transactions at once, or raise the memory limit if the objects are large",
             ));
         }
         Ok(merges.requests.values)

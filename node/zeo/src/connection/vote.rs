@@ -161,6 +161,7 @@ impl Connection {
         for conflict in conflicts {
             if draft.transaction.serial(conflict.oid) == Some(conflict.read) {
                 if !requests.admits(draft.transaction.record_bytes(conflict.oid)) {
+                    draft.transaction.split_merge();
                     continue;
                 }
                 let new = draft.data(&shared, conflict.oid).await?.unwrap_or_default();
