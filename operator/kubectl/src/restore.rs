@@ -114,6 +114,11 @@ fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<Stand
         metadata.name = Some(name.unwrap_or(from).to_owned());
         metadata.namespace = given.map(String::from).or(metadata.namespace.take());
     }
+    if metadata.name.as_deref().is_none_or(str::is_empty) {
+        return Err(unusable(
+            "it has no metadata.name; add one, or pass --from".to_owned(),
+        ));
+    }
     metadata.namespace.get_or_insert_with(|| namespace.into());
     Ok(source)
 }

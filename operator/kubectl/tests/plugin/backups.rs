@@ -158,6 +158,15 @@ items:
 "#;
 
 #[tokio::test]
+async fn restore_refuses_a_source_without_a_name() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, TYPED.replace("{name: db}", "{}")).unwrap();
+    let line = format!("restore db --from-file {}", file.path().display());
+    let error = error(&Server::with(&[]), &line).await;
+    assert!(error.to_string().contains("no metadata.name"), "{error}");
+}
+
+#[tokio::test]
 async fn restore_reads_and_writes_the_yaml_of_kubectl() {
     let server = Server::with(&[]);
     let file = tempfile::NamedTempFile::new().unwrap();

@@ -87,7 +87,7 @@ async fn usage_scans_a_replica() {
 
     let chosen = [(
         "db-1",
-        "depth=1&limit=5&millis=10000&prefix=%61%ff ",
+        "depth=1&limit=5&millis=10000&prefix=a%FF ",
         200,
         usage(),
     )];
