@@ -415,7 +415,8 @@ impl State {
     ) -> anyhow::Result<Option<PathBuf>> {
         volume.keep_quarantined()?;
         let dir = volume.engine_dir();
-        if !has_files(&dir, interface) {
+        // Stages and blobs count too, even without an index or a record file.
+        if !dir.read_dir().is_ok_and(|mut files| files.next().is_some()) {
             return Ok(None);
         }
         if self.jumps_to.unwrap_or(self.applied) == Position::START {

@@ -28,9 +28,9 @@ use crate::workload::Zeo;
 
 for_each_interface!(seeds);
 
-/// In 367 and 626, an older log meets a damaged journal. In 842, the journal is lost with its mark, and in
-/// 939 all but the log.
-const DEFAULT_SEEDS: &str = "0..30,367,626,842,939";
+/// In 336, only a stage file is left of the state. In 367 and 626, an older log meets a damaged journal. In
+/// 842, the journal is lost with its mark, and in 939 all but the log.
+const DEFAULT_SEEDS: &str = "0..30,336,367,626,842,939";
 const SYNC_MARK: &str = "log/.synced";
 /// A node exits with these words if it meets damage that its next start can repair from the log.
 const RESTART_REQUEST: &str = "fatal error, exiting";
