@@ -61,8 +61,12 @@ pub enum Mutant {
     ServeBeforeLeaseExpiry,
     /// V5: a restarted node forgets that it may have granted a lease.
     RestartForgetsGrants,
-    /// V5: an acknowledgment does not count as a lease grant.
-    AcknowledgementGrantsNothing,
+    /// V5: a follower does not take over its primary's wait for earlier leases.
+    WaitNotInherited,
+    /// V5: a primary of 0.9.0, whose handshake says nothing about leases, counts as asking for none.
+    SilentPrimaryAsksNothing,
+    /// V5: a primary that confirms its reads ends its followers' waits, although it still waits itself.
+    WaitingPrimaryEndsWaits,
     /// V5: proof that the previous primary stopped is applied to all earlier primaries.
     StopProofClearsAllGrants,
     /// V5: the operator reports the old primary as stopped without proof.
@@ -104,7 +108,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// Every mutant.
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 49] = [
         Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
@@ -133,7 +137,9 @@ impl Mutant {
         Self::NameReused,
         Self::ServeBeforeLeaseExpiry,
         Self::RestartForgetsGrants,
-        Self::AcknowledgementGrantsNothing,
+        Self::WaitNotInherited,
+        Self::SilentPrimaryAsksNothing,
+        Self::WaitingPrimaryEndsWaits,
         Self::StopProofClearsAllGrants,
         Self::PromotedOnSuspicion,
         Self::LeaseBySynchronousOnly,

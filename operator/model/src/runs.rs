@@ -166,6 +166,13 @@ pub const TWO_STANDBY_READS: Bounds = Bounds {
     ..READS
 };
 
+/// Two standbys are promoted in a row, and the first of them never serves.
+pub const TWO_PROMOTIONS: Bounds = Bounds {
+    name: "two promotions",
+    standbys: 2,
+    ..MORE_LEASES
+};
+
 /// The default runs. Together they take under two minutes.
 pub const QUICK: [Bounds; 10] = [
     FAILOVER,
@@ -314,10 +321,12 @@ fn bounds_for(mutant: Mutant) -> Bounds {
         | Mutant::ShorterLogPromoted
         | Mutant::StatusIndexStale
         | Mutant::RunIgnored => TAIL_LOSS,
-        Mutant::AcknowledgementGrantsNothing => OLD_LEASES,
+        Mutant::WaitNotInherited => OLD_LEASES,
+        Mutant::WaitingPrimaryEndsWaits => TWO_PROMOTIONS,
         Mutant::LeaseBySynchronousOnly => MORE_LEASES,
         Mutant::ServeBeforeLeaseExpiry
         | Mutant::RestartForgetsGrants
+        | Mutant::SilentPrimaryAsksNothing
         | Mutant::StopProofClearsAllGrants
         | Mutant::PromotedOnSuspicion
         | Mutant::GrantWhileStoring

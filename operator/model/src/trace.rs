@@ -158,6 +158,13 @@ fn action_text(action: Action, before: &State) -> String {
         }
         Action::FeedView(id, from) => format!("{} feeds {} its view", name(from), name(id)),
         Action::FeedEntry(id, from) => format!("{} feeds {} an entry", name(from), name(id)),
+        Action::EndWait(id, by) => {
+            format!(
+                "{} learns from {} that no lease is left",
+                name(id),
+                name(by)
+            )
+        }
         Action::ExpireLeases => "the oldest leases expire".into(),
         Action::ProveStopped(id) => format!(
             "{} receives proof that the primary of epoch {} has stopped",

@@ -127,6 +127,8 @@ pub enum Action {
     Restore(Epoch),
     /// A follower grants the primary a lease.
     Grant(Id, Id),
+    /// A follower learns from its primary that no lease is left to wait for.
+    EndWait(Id, Id),
     /// The oldest leases expire, which ends the waits for them.
     ExpireLeases,
     /// A node receives proof that the previous primary has stopped.

@@ -180,8 +180,8 @@ fn replicate(state: &State, id: Id, other: Id, out: &mut Successors) {
     next.node_mut(other).log = log;
     let has = log.count(primary.epoch);
     next.node_mut(id).record_ack(other, has);
-    if !out.has(Mutant::AcknowledgementGrantsNothing) {
-        time::note(&mut next, out, other, primary.epoch);
+    if out.model.bounds.reads && !out.has(Mutant::WaitNotInherited) {
+        time::inherit_wait(&mut next, id, other);
     }
     out.step(Action::Append(other, id), next);
 }

@@ -1,11 +1,16 @@
 //! Leases and reads (V5), with time abstracted to the order of events.
 //!
-//! The timeline lists leases ("`granter` granted one to `holder`") and notes ("this node granted or
-//! acknowledged in that epoch", or "this node started"), oldest first. A lease is valid for a time
-//! L from when its heartbeat was sent. A node with a note does not serve as primary until L plus
+//! The timeline lists leases ("`granter` granted one to `holder`") and notes ("this node granted one
+//! or took over a wait in that epoch", or "this node started"), oldest first. A lease is valid for a
+//! time L from when its heartbeat was sent. A node with a note does not serve as primary until L plus
 //! the clock drift has passed. When a note expires, all earlier leases have therefore expired too,
 //! so items leave the timeline from the front. Within that order, anything may take any amount of
 //! time.
+//!
+//! The setting `reads` is not part of the state. Any primary may confirm a read or take a lease at any
+//! step, and one that holds no lease may say that it asks for none. That covers every mix of settings
+//! and every change of them. A node of 0.9.0 only adds notes, which disable steps: as primary it
+//! counts as asking and waiting, and as follower it notes every acknowledgment.
 
 use super::{Action, Successors};
 use crate::mutant::Mutant;
@@ -53,10 +58,23 @@ fn put(state: &mut State, item: u8) {
     *free.expect("the bounds keep the timeline short") = item;
 }
 
-/// Notes that `id` granted a lease or sent an acknowledgment in `epoch`. Epoch zero notes a start.
+/// Notes that `id` granted a lease in `epoch`. Epoch zero notes a start.
 pub(super) fn note(state: &mut State, out: &Successors, id: Id, epoch: Epoch) {
     if out.model.bounds.reads {
         put(state, note_of(id, epoch));
+    }
+}
+
+/// The follower `other` takes over the wait of the primary `id`. Its handshake precedes its first
+/// acknowledgment by any amount of time, so the note gets the earliest place that it can have.
+pub(super) fn inherit_wait(state: &mut State, id: Id, other: Id) {
+    let item = note_of(other, state.node(id).epoch);
+    let last = state.timeline.iter().rposition(|own| noted_by(*own, id));
+    if let Some(last) = last.filter(|_| !state.timeline.contains(&item)) {
+        let later = &mut state.timeline[last + 1..];
+        later.rotate_right(1);
+        assert_eq!(later[0], 0, "the bounds keep the timeline short");
+        later[0] = item;
     }
 }
 
@@ -75,20 +93,29 @@ pub(super) fn must_wait(state: &State, id: Id) -> bool {
     items(state).any(|item| noted_by(item, id))
 }
 
-/// Whether a primary may answer a linearizable read.
+/// The nodes whose leases a primary holds.
+fn granted_to(state: &State, id: Id) -> NodeSet {
+    items(state)
+        .filter(|item| is_lease(*item) && holder(*item) == id)
+        .fold(NodeSet::NONE, |set, item| set.with(item & 3))
+}
+
+/// Whether a primary may answer a linearizable read that arrives now. Stored epochs only grow, so only
+/// a node that is not in a later epoch yet can confirm it, however long the round trip takes.
 pub(crate) fn may_read(state: &State, id: Id, mutant: Option<Mutant>) -> bool {
     let node = state.node(id);
     let view = state.view(node.epoch);
-    let granted = items(state)
-        .filter(|item| is_lease(*item) && holder(*item) == id)
-        .fold(NodeSet::NONE, |set, item| set.with(item & 3));
+    let proving = state
+        .present()
+        .filter(|other| state.node(*other).epoch <= node.epoch)
+        .fold(granted_to(state, id), NodeSet::with);
     let granters = match mutant {
         Some(Mutant::LeaseBySynchronousOnly) => view.synchronous(),
         Some(Mutant::ReadWithoutLease) => NodeSet::NONE,
         _ => view.synchronous().or(node.pending),
     };
     let serves = node.leads && (!node.stepped_down || mutant == Some(Mutant::ReadAfterStepDown));
-    serves && view.can_acknowledge() && node.committed > 0 && granters.is_subset_of(granted)
+    serves && view.can_acknowledge() && node.committed > 0 && granters.is_subset_of(proving)
 }
 
 /// Normalizes the timeline. Leading notes are dropped, because no earlier lease remains to wait
@@ -132,6 +159,7 @@ pub(super) fn steps(state: &State, out: &mut Successors) {
         if state.node(id).leads {
             for other in state.present().filter(|other| *other != id) {
                 grant(state, id, other, out);
+                end_wait(state, id, other, out);
             }
             prove_stopped(state, id, out);
         }
@@ -167,6 +195,19 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Successors) {
         note(&mut next, out, other, epoch);
     }
     out.step(Action::Grant(other, id), next);
+}
+
+/// A primary that neither asks for leases nor waits for any says so in a handshake. The follower
+/// drops its notes, including that of its start.
+fn end_wait(state: &State, id: Id, other: Id, out: &mut Successors) {
+    let asks = !granted_to(state, id).is_empty() && !out.has(Mutant::SilentPrimaryAsksNothing);
+    let waits = must_wait(state, id) && !out.has(Mutant::WaitingPrimaryEndsWaits);
+    let follows = state.node(other).epoch == state.node(id).epoch;
+    if follows && !asks && !waits && must_wait(state, other) {
+        let mut next = *state;
+        forget(&mut next, other);
+        out.step(Action::EndWait(other, id), next);
+    }
 }
 
 /// The previous epoch's primary is proven to have stopped, which voids the leases of that epoch.

@@ -42,7 +42,9 @@ fn is_expected(mutant: Mutant, violation: Violation) -> bool {
         | Mutant::RecoverFromFirstReport => matches!(violation, Violation::ConflictingViews(..)),
         Mutant::ServeBeforeLeaseExpiry
         | Mutant::RestartForgetsGrants
-        | Mutant::AcknowledgementGrantsNothing
+        | Mutant::WaitNotInherited
+        | Mutant::SilentPrimaryAsksNothing
+        | Mutant::WaitingPrimaryEndsWaits
         | Mutant::StopProofClearsAllGrants
         | Mutant::PromotedOnSuspicion
         | Mutant::LeaseBySynchronousOnly

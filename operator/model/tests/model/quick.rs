@@ -48,3 +48,11 @@ fn invariants_hold_within_the_other_quick_bounds() {
         .filter(|bounds| !SMALL.contains(bounds));
     others.for_each(assert_safe);
 }
+
+#[test]
+#[ignore = "long: run by cargo xtask test --full"]
+fn no_read_is_stale_after_two_promotions_in_a_row() {
+    [runs::TWO_PROMOTIONS, runs::OLD_LEASES]
+        .into_iter()
+        .for_each(assert_safe);
+}
