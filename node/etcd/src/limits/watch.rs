@@ -25,10 +25,10 @@ pub const WATCH_HISTORY_EVENTS_EACH: usize = 64;
 pub const WATCH_HISTORY_WATCHERS_MIN: usize = 1_024;
 /// Maximum bytes scanned by one history read. A read cannot be canceled and may match nothing.
 pub const WATCH_SCAN_MAX_BYTES: usize = 16 << 20;
-/// Maximum number of index keys searched for the first revision that concerns a watcher.
+/// Maximum number of index keys that one history read searches, and of the changes that it takes from them.
 pub const WATCH_INDEX_KEYS_MAX: usize = 10_000;
 /// Fewer revisions than this are cheaper to scan than to search the index for.
-pub const WATCH_SEARCH_REVISIONS_MIN: i64 = 1_000;
+pub const WATCH_SEARCH_REVISIONS_MIN: i64 = 100;
 /// Revisions are batched into one response up to this size.
 pub const WATCH_RESPONSE_BYTES: usize = 256 << 10;
 /// Size limit of a response fragment. As in etcd, it is the request size limit plus the gRPC

@@ -2,6 +2,7 @@
 
 use std::pin::Pin;
 
+use bytes::Bytes;
 use futures::Stream;
 use standby_interface::Replication;
 use tonic::{Code, Request, Response, Status};
@@ -108,6 +109,7 @@ impl<R: Replication<Outcome>> Election for ElectionService<R> {
             queue,
             seen: revision_of(first.header),
             first: Some(first),
+            leader: None,
             sent: None,
         };
         let leaders = futures::stream::try_unfold(observer, async |mut observer| {
@@ -127,7 +129,7 @@ impl<R: Replication<Outcome>> Election for ElectionService<R> {
     }
 }
 
-/// Reads the leader at each revision that changed the election.
+/// Reads the leader at each revision that may have changed it.
 struct Observer<R> {
     caller: Caller<R>,
     queue: Queue,
@@ -135,6 +137,8 @@ struct Observer<R> {
     seen: i64,
     /// The head when the call began, until it is handled.
     first: Option<RangeResponse>,
+    /// The leader's key at `seen`. Later candidates queue behind it, so only its own change matters.
+    leader: Option<Bytes>,
     /// The create and mod revisions of the last leader sent.
     sent: Option<(i64, i64)>,
 }
@@ -146,6 +150,7 @@ impl<R: Replication<Outcome>> Observer<R> {
                 Some(first) => first,
                 None => self.next_head().await?,
             };
+            self.leader = head.kvs.first().map(|kv| kv.key.clone());
             let Some(kv) = head.kvs.pop() else { continue };
             let version = (kv.create_revision, kv.mod_revision);
             if self.sent.replace(version) != Some(version) {
@@ -161,10 +166,11 @@ impl<R: Replication<Outcome>> Observer<R> {
 
     async fn next_head(&mut self) -> Result<RangeResponse, Status> {
         loop {
-            let changed = self
-                .caller
-                .await_change(&self.queue.start, &self.queue.end, self.seen);
-            self.seen = changed.await?;
+            let (key, end) = match &self.leader {
+                Some(leader) => (leader, &Bytes::new()),
+                None => (&self.queue.start, &self.queue.end),
+            };
+            self.seen = self.caller.await_change(key, end, self.seen).await?;
             let request = RangeRequest {
                 revision: self.seen,
                 ..self.queue.head()

@@ -167,7 +167,7 @@ impl KeyIndex {
         let mut revs = Vec::new();
         self.walk(range, &|_| false, &mut |key, versions| {
             revs.clear();
-            versions.collect_revs(&mut revs);
+            revs.extend(versions.changes_from(0));
             let footprint = versions.footprint(key) + Footprint::versions(revs.len());
             visit(key, &revs, footprint.total())
         })
@@ -196,22 +196,47 @@ impl KeyIndex {
         }
     }
 
-    /// Returns the first revision from `from` on that changed a key in `ranges`, or `i64::MAX` if
-    /// there is none. Returns `None` if that needs more than `max` keys to be searched.
-    pub fn first_change<'a>(
+    /// Returns the first revision from `from` on that changed a key in `range`.
+    pub fn first_change(&self, range: KeyRange<'_>, from: i64) -> Option<i64> {
+        let mut first = i64::MAX;
+        let is_unchanged = |node: &Node| node.is_unchanged_from(from);
+        let ControlFlow::<Infallible>::Continue(()) =
+            self.walk(range, &is_unchanged, &mut |_, versions| {
+                first =
+                    (versions.changes_from(from).next()).map_or(first, |rev| first.min(rev.main));
+                ControlFlow::Continue(())
+            });
+        (first < i64::MAX).then_some(first)
+    }
+
+    /// Returns the changes to `ranges` in order, from the revision `from` on. The second value is the
+    /// revision up to which they are complete: `to`, or less if there are more than `max`. Returns `None`
+    /// if more than `max` keys would have to be searched, or if `from` alone has about that many changes.
+    pub fn changes<'a>(
         &self,
         ranges: impl Iterator<Item = KeyRange<'a>>,
         from: i64,
+        mut to: i64,
         max: usize,
-    ) -> Option<i64> {
-        let mut first = i64::MAX;
+    ) -> Option<(Vec<Rev>, i64)> {
+        let is_unchanged = |node: &Node| node.is_unchanged_from(from);
+        let mut revs: Vec<Rev> = Vec::new();
         let mut visited = 0;
         for range in ranges {
             let before = visited;
-            let searched = self.walk(range, &|_| false, &mut |_, versions| {
-                first = first.min(versions.changed_from(from));
+            let searched = self.walk(range, &is_unchanged, &mut |_, versions| {
+                for rev in versions.changes_from(from) {
+                    if rev.main > to {
+                        break;
+                    }
+                    revs.push(rev);
+                    if revs.len() > max {
+                        to = revs.select_nth_unstable(max / 2).1.main - 1;
+                        revs.retain(|rev| rev.main <= to);
+                    }
+                }
                 visited += 1;
-                continue_if(visited <= max)
+                continue_if(visited <= max && to >= from)
             });
             // A range without keys also costs a search.
             visited = visited.max(before + 1);
@@ -219,7 +244,10 @@ impl KeyIndex {
                 return None;
             }
         }
-        Some(first)
+        revs.sort_unstable();
+        // Ranges may overlap.
+        revs.dedup();
+        Some((revs, to))
     }
 
     /// Returns the versions of the range's keys that exist at `revision`, in key order.

@@ -103,7 +103,7 @@ struct Version {
     located: Located,
     /// The version's lease, if the response can be built without reading the record.
     lease: Option<i64>,
-    /// The version's record, if it is in the cache of recent writes.
+    /// The version's record, if it is needed and in the cache of recent writes.
     cached: Option<Bytes>,
 }
 
@@ -227,14 +227,17 @@ impl Listing {
         let mut keys = section.keys;
         let mut kvs_bytes = section.kvs_bytes;
         let mut more = false;
+        let mut records = ReadAhead::new(&*self.view.shared.engine);
         for (key, version) in wanted {
             if keys == range::limit(&section.request) {
                 more = true;
                 break;
             }
             keys += 1;
-            kvs_bytes += field_bytes(self.record_bytes(&section.request, key, version)?);
+            kvs_bytes +=
+                field_bytes(self.record_bytes(&section.request, key, version, &mut records)?);
         }
+        drop(records);
         let mut count = 0;
         if more || batch.is_last {
             let request = &section.request;
@@ -328,12 +331,11 @@ impl Listing {
         request: &RangeRequest,
         key: &[u8],
         version: &Version,
+        records: &mut ReadAhead<'_>,
     ) -> Result<usize, EtcdError> {
         let engine = &*self.view.shared.engine;
         if request.keys_only {
-            return Ok(self
-                .record(request, key, version, &mut ReadAhead::new(engine))?
-                .len());
+            return Ok(self.record(request, key, version, records)?.len());
         }
         if let Some(cached) = &version.cached {
             return Ok(cached.len());
@@ -357,10 +359,11 @@ impl Listing {
                 return ControlFlow::Break(());
             }
             let start = batch.key_bytes.len();
+            let lease = range::lease_without_record(core, request, key, is_newest);
             let version = Version {
                 located,
-                lease: range::lease_without_record(core, request, key, is_newest),
-                cached: core.cache.get(located.modified),
+                lease,
+                cached: (lease.is_none().then(|| core.cache.get(located.modified))).flatten(),
             };
             batch.key_bytes.extend_from_slice(key);
             batch.versions.push((start..start + key.len(), version));

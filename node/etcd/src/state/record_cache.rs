@@ -25,6 +25,8 @@ impl RecordCache {
     }
 
     pub fn get(&self, rev: Rev) -> Option<Bytes> {
+        // Most lookups are for older records, which need no search.
+        self.records.front().filter(|(oldest, _)| *oldest <= rev)?;
         let at = self
             .records
             .binary_search_by_key(&rev, |(rev, _)| *rev)

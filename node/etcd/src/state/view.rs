@@ -18,7 +18,7 @@ use standby_interface::Limit;
 use standby_store::engine::Reclaimed;
 use tokio::sync::oneshot;
 
-use super::core::{Core, Shared, decode, fetch_from};
+use super::core::{Core, Shared, decode, fetch_from, missing};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges, LeaseInfo};
@@ -235,9 +235,7 @@ impl ReadView {
         if after < core.compacted {
             return Ok(Some(core.readable));
         }
-        let range = std::iter::once(KeyRange::new(key, range_end));
-        let first = core.index.first_change(range, after + 1, usize::MAX);
-        Ok(first.filter(|revision| *revision != i64::MAX))
+        Ok((core.index).first_change(KeyRange::new(key, range_end), after + 1))
     }
 
     /// Serves a range at one fully applied revision. The header carries only the current revision.
@@ -346,42 +344,57 @@ impl ReadView {
         located.map_or(Ok(None), |located| self.record(located.modified))
     }
 
-    /// Collects the events of revisions `from..=to`, stopping after `limit_bytes` or the scan
-    /// limit.
-    fn scan(
-        &self,
-        from: i64,
-        to: i64,
-        filter: &dyn KeyFilter,
-        limit_bytes: usize,
-    ) -> Result<HistoryChunk, HistoryError> {
+    /// Reads all records of the revisions `from..=to`.
+    fn records_between(&self, from: i64, to: i64) -> impl Iterator<Item = Record> {
         let first = records::record_key(Rev { main: from, sub: 0 });
         let last = records::record_key(Rev {
             main: to,
             sub: u32::MAX,
         });
+        let engine = &self.shared.engine;
+        let pairs = engine.range(Bound::Included(&first[..]), Bound::Included(&last[..]));
+        pairs.map(|pair| {
+            let (key, record) = pair?;
+            let rev = records::record_rev(&key)
+                .ok_or_else(|| EtcdError::Storage(format!("{key:?} is not a valid record key")))?;
+            Ok((rev, record))
+        })
+    }
+
+    /// Reads the records of `revs`. A compaction or a restore may have removed one since the index had it.
+    fn records_at(&self, revs: Vec<Rev>) -> impl Iterator<Item = Record> {
+        let mut records = ReadAhead::new(&*self.shared.engine);
+        revs.into_iter().map(move |rev| {
+            let record = records.fetch_encoded(rev)?;
+            Ok((rev, record.ok_or_else(|| missing(rev))?))
+        })
+    }
+
+    /// Collects the events among `records`, which have all that match up to the revision `to`. Stops
+    /// after `limit_bytes` or the scan limit.
+    fn collect_events(
+        &self,
+        records: impl Iterator<Item = Record>,
+        to: i64,
+        filter: &dyn KeyFilter,
+        limit_bytes: usize,
+    ) -> Result<HistoryChunk, HistoryError> {
         let mut chunk = HistoryChunk {
             revisions: Vec::new(),
             covered: to,
         };
         let mut bytes = 0;
         let mut scanned = 0;
-        let mut seen = from - 1;
-        let pairs = self
-            .shared
-            .engine
-            .range(Bound::Included(&first[..]), Bound::Included(&last[..]));
-        for pair in pairs {
-            let (key, record) = pair.map_err(EtcdError::from)?;
-            let rev = records::record_rev(&key)
-                .ok_or_else(|| EtcdError::Storage(format!("{key:?} is not a valid record key")))?;
+        let mut seen = 0;
+        for record in records {
+            let (rev, record) = record?;
             let enough = bytes >= limit_bytes || scanned >= WATCH_SCAN_MAX_BYTES;
             if rev.main != seen && enough {
                 chunk.covered = rev.main - 1;
                 break;
             }
             seen = rev.main;
-            scanned += key.len() + record.len();
+            scanned += size_of::<Rev>() + record.len();
             let kv = decode(rev, record)?;
             let interest = filter.interest_in(&kv);
             if interest == Interest::Skip {
@@ -411,22 +424,25 @@ impl ReadView {
     }
 }
 
-/// Returns the first revision from `from` on that may match `filter`. After a change of primary all
-/// watches resume, mostly on keys that rarely change, and this saves them from scanning every other
-/// key's history.
-fn first_change(core: &Core, from: i64, to: i64, filter: &dyn KeyFilter) -> i64 {
+/// A stored version, which is not decoded yet.
+type Record = Result<(Rev, Bytes), EtcdError>;
+
+/// Looks up the changes that may match `filter` in the index, if that is cheap. After a change of primary
+/// all watches resume, and this saves each of them from scanning every other key's history.
+fn indexed_changes(
+    core: &Core,
+    from: i64,
+    to: i64,
+    filter: &dyn KeyFilter,
+) -> Option<(Vec<Rev>, i64)> {
     if to - from < WATCH_SEARCH_REVISIONS_MIN {
-        return from;
+        return None;
     }
-    let Some(ranges) = filter.ranges() else {
-        return from;
-    };
-    let ranges = ranges.iter().map(|range| {
+    let ranges = filter.ranges()?.iter().map(|range| {
         let (key, end) = range.ends();
         KeyRange::new(key, end)
     });
-    let first = core.index.first_change(ranges, from, WATCH_INDEX_KEYS_MAX);
-    first.unwrap_or(from)
+    core.index.changes(ranges, from, to, WATCH_INDEX_KEYS_MAX)
 }
 
 fn push_event(revisions: &mut Vec<RevisionEvents>, rev: Rev, event: Event) {
@@ -450,11 +466,13 @@ impl History for ReadView {
         let replaced = |_| HistoryError::Replaced;
         let before = self.readable().map(|core| {
             let to = to.min(core.readable);
-            (to, core.restores, first_change(&core, from, to, filter))
+            (to, core.restores, indexed_changes(&core, from, to, filter))
         });
-        let (to, restores, first) = before.map_err(replaced)?;
-        let read = if first <= to {
-            self.scan(first, to, filter, limit_bytes)
+        let (to, restores, indexed) = before.map_err(replaced)?;
+        let read = if let Some((revs, to)) = indexed {
+            self.collect_events(self.records_at(revs), to, filter, limit_bytes)
+        } else if from <= to {
+            self.collect_events(self.records_between(from, to), to, filter, limit_bytes)
         } else {
             let revisions = Vec::new();
             Ok(HistoryChunk {

@@ -11,6 +11,8 @@ use crate::files::File;
 use crate::frame::{PREFIX_BYTES, frame_len};
 use crate::limits::IO_BYTES;
 
+const FIRST_READ_BYTES: usize = 4 << 10;
+
 /// Reads a range of a file, followed by a suffix in memory.
 #[derive(Clone)]
 pub(crate) struct Scanner {
@@ -19,6 +21,8 @@ pub(crate) struct Scanner {
     unread: Range<u64>,
     buffer: Bytes,
     suffix: Bytes,
+    /// The size of the next read. It grows, because many scanners read only a header.
+    read_bytes: usize,
     /// The CRC-32C of what was read from the file, if requested.
     checksum: Option<u32>,
 }
@@ -38,6 +42,7 @@ impl Scanner {
             unread: 0..0,
             buffer: bytes,
             suffix: Bytes::new(),
+            read_bytes: FIRST_READ_BYTES,
             checksum: None,
         }
     }
@@ -124,7 +129,8 @@ impl Scanner {
             return Ok(());
         }
         let unread = usize::try_from(self.unread.end - self.unread.start).unwrap_or(usize::MAX);
-        let count = (wanted - held).max(IO_BYTES).min(unread);
+        let count = (wanted - held).max(self.read_bytes).min(unread);
+        self.read_bytes = IO_BYTES.min(8 * self.read_bytes);
         let mut buffer = vec![0; held + count];
         buffer[..held].copy_from_slice(&self.buffer);
         if let Some(file) = &self.file {

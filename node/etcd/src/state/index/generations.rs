@@ -68,15 +68,17 @@ impl Generations {
         })
     }
 
-    /// The first revision from `from` on that changed the key, or `i64::MAX` if there is none.
-    pub(super) fn changed_from(&self, from: i64) -> i64 {
+    /// The changes from the revision `from` on, in order.
+    pub(super) fn changes_from(&self, from: i64) -> impl Iterator<Item = Rev> {
         let ended = self.count_while(|generation| generation.last().main < from);
-        let generation = self.0.get(ended);
-        let first = |generation: &Generation| {
+        self.0[ended..].iter().flat_map(move |generation| {
             let at = generation.revs.partition_point(|rev| rev.main < from);
-            generation.revs[at].main
-        };
-        generation.map_or(i64::MAX, first)
+            generation.revs[at..].iter().copied()
+        })
+    }
+
+    pub(super) fn last_change(&self) -> i64 {
+        self.0.last().map_or(0, |generation| generation.last().main)
     }
 
     /// A binary search: a lock or a queue recreates one key millions of times.
@@ -186,10 +188,6 @@ impl Generations {
             version: only.version_of(0),
         });
         (puts <= 1).then(|| (put, only.deleted.then(|| only.last())))
-    }
-
-    pub(super) fn revs(&self) -> impl Iterator<Item = &Rev> {
-        self.0.iter().flat_map(|generation| &generation.revs)
     }
 
     pub(super) fn count(&self) -> usize {

@@ -27,6 +27,8 @@ pub(super) struct Node {
     existing: u64,
     /// No key was created or deleted after this revision, so `existing` holds from it on.
     stable_from: i64,
+    /// No key has changed after this revision.
+    changed_until: i64,
 }
 
 #[derive(Debug)]
@@ -60,6 +62,11 @@ impl Node {
     /// Whether it is known without a search that no key exists at `revision`.
     pub const fn is_vacant_at(&self, revision: i64) -> bool {
         self.existing == 0 && self.is_stable_at(revision)
+    }
+
+    /// Whether it is known without a search that no key has changed from `revision` on.
+    pub const fn is_unchanged_from(&self, revision: i64) -> bool {
+        self.changed_until < revision
     }
 
     pub fn get(&self, key: &[u8]) -> Option<&Versions> {
@@ -165,6 +172,7 @@ impl Node {
         Self {
             keys,
             existing: entries.iter().map(|entry| u64::from(entry.exists())).sum(),
+            changed_until: entries.iter().map(Versions::last_change).fold(0, i64::max),
             items: Items::Leaf(entries),
             stable_from,
         }
@@ -172,15 +180,13 @@ impl Node {
 
     fn branch(mut children: Vec<Self>) -> Self {
         fit(&mut children);
+        let latest = |of: fn(&Self) -> i64| children.iter().map(of).fold(0, i64::max);
         let firsts = children.iter().skip(1).map(|child| (child.first_leaf(), 0));
         Self {
             keys: Keys::collect(firsts),
             existing: children.iter().map(|child| child.existing).sum(),
-            stable_from: children
-                .iter()
-                .map(|child| child.stable_from)
-                .max()
-                .unwrap_or(0),
+            stable_from: latest(|child| child.stable_from),
+            changed_until: latest(|child| child.changed_until),
             items: Items::Branch(children),
         }
     }
@@ -232,6 +238,7 @@ impl Node {
                 updated
             }
         };
+        self.changed_until = self.changed_until.max(revision);
         if growth != 0 {
             self.existing = self.existing.wrapping_add_signed(growth);
             self.stable_from = self.stable_from.max(revision);

@@ -119,16 +119,6 @@ impl Versions {
         }
     }
 
-    pub fn collect_revs(&self, revs: &mut Vec<Rev>) {
-        match self {
-            Self::Inline(one) => {
-                revs.extend(one.located().map(|put| put.modified));
-                revs.extend(one.deletion());
-            }
-            Self::Spilled(generations) => revs.extend(generations.revs()),
-        }
-    }
-
     /// Whether the newest change is a put.
     pub fn exists(&self) -> bool {
         match self {
@@ -137,14 +127,24 @@ impl Versions {
         }
     }
 
-    /// The first revision from `from` on that changed the key, or `i64::MAX` if there is none.
-    pub fn changed_from(&self, from: i64) -> i64 {
+    /// The changes from the revision `from` on, in order.
+    pub fn changes_from(&self, from: i64) -> impl Iterator<Item = Rev> {
+        let (inline, spilled) = match self {
+            Self::Inline(one) => (
+                [one.located().map(|put| put.modified), one.deletion()],
+                None,
+            ),
+            Self::Spilled(generations) => ([None; 2], Some(generations.changes_from(from))),
+        };
+        let inline = inline.into_iter().flatten();
+        (inline.filter(move |rev| rev.main >= from)).chain(spilled.into_iter().flatten())
+    }
+
+    /// The revision of the newest change, or 0.
+    pub fn last_change(&self) -> i64 {
         match self {
-            Self::Inline(one) => [one.put, one.deleted]
-                .into_iter()
-                .find(|revision| *revision != 0 && *revision >= from)
-                .unwrap_or(i64::MAX),
-            Self::Spilled(generations) => generations.changed_from(from),
+            Self::Inline(one) => one.put.max(one.deleted),
+            Self::Spilled(generations) => generations.last_change(),
         }
     }
 

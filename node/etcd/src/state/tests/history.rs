@@ -147,7 +147,7 @@ impl KeyFilter for RangeFilter {
 }
 
 #[test]
-fn history_read_starts_at_the_first_matching_change() {
+fn history_read_takes_only_the_matching_changes() {
     const END: i64 = 5 + WATCH_SEARCH_REVISIONS_MIN;
     // 2: a, 3: a and b, 4: a is deleted.
     let (mut m, _) = machine();
@@ -162,7 +162,7 @@ fn history_read_starts_at_the_first_matching_change() {
         (revisions.collect::<Vec<_>>(), chunk.covered)
     };
     assert_eq!(read(5, "a", ""), (vec![], END));
-    assert_eq!(read(4, "a", ""), (vec![4], 4), "a deletion is a change");
+    assert_eq!(read(4, "a", ""), (vec![4], END), "a deletion is a change");
     assert_eq!(read(5, "a", "bb"), (vec![], END), "neither key has changed");
     assert_eq!(read(3, "a", "bb"), (vec![3], 3));
     assert_eq!(read(5, "b", "\0"), (vec![5], 5));

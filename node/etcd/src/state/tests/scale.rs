@@ -182,3 +182,19 @@ fn sorted_range_with_a_limit_needs_memory_only_for_its_result() {
     let refused = steps_of(|| assert_eq!(read(newest(0)), Err(EtcdError::ResponseTooLarge)));
     assert!(refused < 500, "the search stops early: {refused}");
 }
+
+#[test]
+fn resuming_a_watch_on_quiet_keys_does_not_search_them() {
+    let steps = [3_000, 30_000].map(|keys| {
+        let mut m = Machine::new();
+        put_keys(&mut m, 0..keys);
+        put_keys(&mut m, 7..8);
+        let core = m.state.shared.core.read();
+        let quiet = std::iter::once(crate::state::index::KeyRange::new(b"k", b"l"));
+        steps_of(|| {
+            let (revs, to) = core.index.changes(quiet, 3, 9, 1_000).unwrap();
+            assert_eq!((revs.len(), to), (1, 9));
+        })
+    });
+    assert!(steps[1] < 2 * steps[0], "{steps:?}");
+}

@@ -118,7 +118,7 @@ fn tombstone_at_the_compacted_revision_survives_until_the_next_compaction() {
     let mut dropped = Vec::new();
     index.sweep(3, None, ALL, &mut dropped, |_, _, _| {});
     assert_eq!(dropped, [rev(2, 0)]);
-    let first = index.first_change([every_key()].into_iter(), 3, 1);
+    let first = index.first_change(every_key(), 3);
     assert_eq!(first, Some(3), "a watch from 3 must see the deletion");
     index.sweep(4, None, ALL, &mut dropped, |_, _, _| {});
     assert_eq!(dropped, [rev(2, 0), rev(3, 0)]);

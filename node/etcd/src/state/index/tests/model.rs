@@ -158,8 +158,20 @@ impl Run {
                 .find(|change| change.modified.main > revision);
             next_change = later.map_or(next_change, |change| next_change.min(change.modified.main));
         }
-        let first = index.first_change([every_key()].into_iter(), revision + 1, usize::MAX);
-        assert_eq!(first, Some(next_change));
+        let first = index.first_change(every_key(), revision + 1);
+        assert_eq!(first.unwrap_or(i64::MAX), next_change);
+        let all = self.model.values().flatten().map(|change| change.modified);
+        let mut later: Vec<_> = all.filter(|rev| rev.main > revision).collect();
+        later.sort_unstable();
+        for max in [2 * self.model.len() + 2, usize::MAX] {
+            let overlapping = [every_key(), every_key()].into_iter();
+            let Some((revs, to)) = index.changes(overlapping, revision + 1, i64::MAX, max) else {
+                assert!(2 * later.len() > max, "few changes are always found");
+                continue;
+            };
+            assert!(to > revision);
+            assert_eq!(revs, later[..later.partition_point(|rev| rev.main <= to)]);
+        }
         let (keys, versions): (Vec<_>, Vec<_>) = expected.into_iter().unzip();
         assert_eq!(index.keys(every_key(), revision, usize::MAX).0, keys);
         assert_eq!(index.find_all(every_key(), revision), versions);

@@ -17,6 +17,11 @@ impl Node {
                 assert!(!entries.iter().any(Versions::is_empty));
                 let existing = entries.iter().filter(|entry| entry.exists()).count();
                 assert_eq!(self.existing, existing as u64);
+                assert!(
+                    entries
+                        .iter()
+                        .all(|entry| entry.last_change() <= self.changed_until)
+                );
                 return 1;
             }
             Items::Branch(children) => children,
@@ -28,6 +33,7 @@ impl Node {
         for (at, child) in children.iter().enumerate() {
             assert!(child.len() >= INDEX_NODE_ITEMS_MIN, "{}", child.len());
             assert!(child.stable_from <= self.stable_from);
+            assert!(child.changed_until <= self.changed_until);
             if at > 0 {
                 assert_eq!(child.check(), height);
                 assert_eq!(self.keys.get(at - 1), child.first_leaf().get(0));
