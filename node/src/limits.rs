@@ -18,6 +18,9 @@ pub const BULK_UNCOMMITTED_BYTES: usize = 4 << 20;
 pub const BULK_APPLY_LAG_BYTES: u64 = 64 << 20;
 /// Timeout for a client command to commit. Matches etcd: 5 s plus two election timeouts of 1 s.
 pub const PROPOSAL_TIMEOUT_MS: u64 = 7_000;
+/// Maximum number of linearizable reads waiting for proof of primacy. Each costs the driver about 200
+/// bytes. The interfaces limit their calls first, because only they know whom to refuse.
+pub const READS_IN_FLIGHT_MAX: usize = 1 << 18;
 /// Timeout for a linearizable read to get proof of primacy.
 pub const READ_TIMEOUT_MS: u64 = 7_000;
 /// Maximum number of inputs that the driver handles before it executes the replica's outputs.

@@ -120,6 +120,13 @@ impl Detector {
         self.last_arrival = self.last_arrival.max(now);
     }
 
+    /// Records a heartbeat or its reply. Those that confirm reads come in quick succession, and would
+    /// push the periodic ones out of the samples.
+    pub fn record_heartbeat(&mut self, now: Micros) {
+        let is_early = |before| 2.0 * millis(now.since(before)) < self.expected_ms;
+        self.record_arrival(now, !self.last_reply.is_some_and(is_early));
+    }
+
     /// Records a reconnect, so that the gap before it is not sampled as an interval.
     pub fn reconnected(&mut self) {
         self.last_reply = None;

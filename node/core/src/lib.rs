@@ -31,6 +31,6 @@ pub use entry::{CLOCK_EVERY_MS, Entry, EntryKind, NewHistory, Position};
 pub use ids::{ClusterId, Epoch, Index, Micros, NodeId, ParseNodeIdError, VolumeId};
 pub use latency::Latency;
 pub use log_index::{LogIndex, LogOutline};
-pub use message::{Hello, Message, RejectReason};
+pub use message::{Hello, Leases, Message, RejectReason};
 pub use texts::{FOREIGN_VOLUME_MESSAGE, OTHER_INTERFACE_MESSAGE};
 pub use view::{Loss, View, ViewChange, ViewError};

@@ -39,6 +39,23 @@ pub enum RejectReason {
     LacksCommitted,
 }
 
+/// What a primary says about read leases in its handshake (V5).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leases {
+    /// It takes heartbeat replies as leases.
+    pub asked: bool,
+    /// It is still waiting for the leases of earlier primaries to expire.
+    pub awaited: bool,
+}
+
+impl Leases {
+    /// No lease is valid, and this primary will take none.
+    pub const NONE: Self = Self {
+        asked: false,
+        awaited: false,
+    };
+}
+
 /// A message between two nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -52,6 +69,8 @@ pub enum Message {
         start: Position,
         /// The `attempt` of the `Hello` being answered.
         attempt: u64,
+        /// The leases that the follower must wait for if it is promoted.
+        leases: Leases,
     },
     /// Primary to follower: the logs do not overlap, so a snapshot follows.
     SnapshotFollows {
@@ -83,7 +102,7 @@ pub enum Message {
         /// The follower's highest durable index.
         durable: Index,
     },
-    /// Primary to follower, periodically.
+    /// Primary to follower: periodically, and to confirm reads (V5).
     Heartbeat {
         /// The epoch of the primary's view.
         epoch: Epoch,
@@ -97,8 +116,8 @@ pub enum Message {
         /// grows on a primary that may have been replaced, and gives the feed its lag.
         age: Micros,
     },
-    /// Follower to primary: the reply to a heartbeat. Grants a read lease, counted from when the
-    /// heartbeat was sent (V5).
+    /// Follower to primary: the reply to a heartbeat. If the primary asked for leases, it grants
+    /// one, counted from when the heartbeat was sent (V5).
     HeartbeatReply {
         /// The epoch the follower has stored.
         epoch: Epoch,

@@ -106,7 +106,7 @@ impl NodeMetrics {
         self.commit.set(to_i64(shared.commit().0));
         self.applied.set(to_i64(shared.applied().0));
         self.waiting
-            .set(to_i64(shared.clients.waiting.load(Ordering::Relaxed) as u64));
+            .set(to_i64(shared.clients.waiting_requests() as u64));
         self.disk_free
             .set(to_i64(shared.disk.free_bytes.load(Ordering::Relaxed)));
         let inodes = *shared.disk.inodes.lock();

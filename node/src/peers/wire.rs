@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use standby_control::v1;
 use standby_core::forward::Message as Forward;
-use standby_core::{ClusterId, compat};
+use standby_core::{ClusterId, Leases, compat};
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
@@ -111,11 +111,14 @@ fn kind_of(message: &Message) -> WireKind {
             epoch,
             start,
             attempt,
+            leases,
         } => WireKind::Welcome(WireWelcome {
             epoch: epoch.0,
             start: Some((*start).into()),
             attempt: *attempt,
             forwarding: compat::FORWARDING,
+            asks_no_leases: !leases.asked,
+            awaits_no_leases: !leases.awaited,
             ..WireWelcome::default()
         }),
         Message::SnapshotFollows { epoch, attempt } => WireKind::SnapshotFollows(WireWelcome {
@@ -288,6 +291,10 @@ fn decode_kind(kind: WireKind) -> Result<Packet, WireError> {
                 .ok_or_else(|| missing("welcome.start"))?
                 .into(),
             attempt: welcome.attempt,
+            leases: Leases {
+                asked: !welcome.asks_no_leases,
+                awaited: !welcome.awaits_no_leases,
+            },
         },
         WireKind::SnapshotFollows(follows) => Message::SnapshotFollows {
             epoch: Epoch(follows.epoch),

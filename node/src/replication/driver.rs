@@ -388,12 +388,13 @@ impl<O: Send + 'static> Driver<O> {
     /// Executes the replica's outputs, then publishes the resulting state.
     fn process_outputs(&mut self) {
         self.update_writer();
-        let mut ready = Vec::new();
+        let mut unapplied = Vec::new();
         for output in self.parts.replica.drain() {
-            self.execute(output, &mut ready);
+            self.execute(output, &mut unapplied);
         }
-        if !ready.is_empty() {
-            self.apply_job(ApplyJob::Reads(ready));
+        if !unapplied.is_empty() {
+            // Queued behind the earlier commits, so those are applied before the reads are answered.
+            self.apply_job(ApplyJob::Reads(unapplied));
         }
         if self.parts.replica.is_being_replaced() {
             self.fail_waiting_requests();
@@ -403,7 +404,7 @@ impl<O: Send + 'static> Driver<O> {
         self.publish();
     }
 
-    fn execute(&mut self, output: Output, ready: &mut Vec<ReadReply>) {
+    fn execute(&mut self, output: Output, unapplied: &mut Vec<ReadReply>) {
         match output {
             Output::StoreView(view) => self.log_job(LogJob::StoreView(self.stored(view))),
             Output::Append(entries) => {
@@ -454,11 +455,7 @@ impl<O: Send + 'static> Driver<O> {
                 });
             }
             Output::Commit(index) => self.commit(index),
-            // Queued behind the earlier commits, so those are applied before the read is answered.
-            Output::ReadReady(ticket, _) => {
-                let reply = self.reads.remove(&ticket);
-                ready.extend(reply.or_else(|| self.forwarded_reads.remove(&ticket)));
-            }
+            Output::ReadReady(ticket, index) => self.answer_read(ticket, index, unapplied),
             Output::ReadRefused(ticket) => self.refuse_read(ticket),
             Output::Forward(output) => {
                 let counters = &self.parts.shared.meters.forwarded_writes;

@@ -48,7 +48,7 @@ pub struct NodeReplication<O> {
     pub log: LogReader,
 }
 
-/// Counts a request as in flight until dropped, which also covers cancellation.
+/// Counts a command as in flight until dropped, which also covers cancellation.
 struct Waiting<'a> {
     shared: &'a Shared,
     bytes: usize,
@@ -144,9 +144,11 @@ impl<O: Send + 'static> NodeReplication<O> {
         Box::pin(proposal.inspect_err(|_| self.shared.meters.proposals_failed.inc()))
     }
 
-    /// Has the driver prove primacy for a read.
+    /// Has the driver prove primacy for a read. Reads have a limit of their own, so that a backlog of
+    /// writes refuses no read or lease keepalive, and reads take no place from writes.
     async fn read(&self, command: fn(ReadReply) -> Command) -> Result<(), ReplicationError> {
-        let _waiting = Waiting::enter(&self.shared, 0)?;
+        let place = self.shared.clients.reads.0.try_acquire();
+        let _place = place.map_err(|_| ReplicationError::Overloaded)?;
         let (reply, answer) = oneshot::channel();
         self.send(command(reply))?;
         Self::answer(answer, READ_TIMEOUT_MS).await

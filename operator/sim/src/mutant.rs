@@ -199,7 +199,7 @@ impl AnyMutant {
                 Mutant::LeaseBySynchronousOnly => "LeaseBySynchronousOnly",
                 Mutant::StopProofClearsAllGrants => "ProofTakenForAll",
                 Mutant::TruncateCommitted => "CutCommitted",
-                Mutant::AcknowledgementGrantsNothing => "AcknowledgementGrantsNothing",
+                Mutant::WaitNotInherited => "AcknowledgementGrantsNothing",
                 Mutant::AcknowledgedForgotten => "AcknowledgedForgotten",
                 Mutant::DamagedMayLead => "DamagedMayLead",
                 Mutant::CompleteNodeUnchecked => "CompleteTakenOnTrust",

@@ -59,9 +59,12 @@ pub struct Profile {
     pub watch_lag: Time,
     /// Maximum clock drift, in parts per million.
     pub drift_ppm: u64,
-    /// Clocks may drift by more than read leases tolerate. Stale reads are then possible; lost
-    /// writes are not.
+    /// Clocks may drift by more than read leases tolerate. Stale reads are then possible with
+    /// leases; lost writes are not.
     pub excessive_drift: bool,
+    /// The processes with `reads: Leased`, as a bit mask over their run numbers modulo 64. A restart
+    /// can therefore change a node's setting.
+    pub leasing_runs: u64,
     /// Typical interval between faults.
     pub fault_interval: Time,
     /// The duration of each storm.
@@ -140,6 +143,16 @@ impl Profile {
         }
     }
 
+    /// Whether the process with this run number has `reads: Leased`.
+    pub fn leases_reads(&self, run: u64) -> bool {
+        (self.leasing_runs >> (run % 64)) & 1 == 1
+    }
+
+    /// Whether reads may be stale. Only leases depend on the clocks (V5).
+    pub fn allows_stale_reads(&self) -> bool {
+        self.excessive_drift && self.leasing_runs != 0
+    }
+
     /// A profile for scripts: one host per node, fast disks and links, and no random clients.
     pub fn scripted(seed: u64, rng: &mut Rng, instances: usize) -> Self {
         Self {
@@ -196,6 +209,7 @@ impl Profile {
                 .get(rng.index(3))
                 .expect("index is in range"),
             excessive_drift: rng.permille(60),
+            leasing_runs: 0,
             fault_interval: rng.between(SECOND, 20 * SECOND),
             storm_duration: rng.between(30 * SECOND, 150 * SECOND),
             admin_permille: rng.below(120),

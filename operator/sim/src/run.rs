@@ -76,6 +76,7 @@ fn simulate<W: Workload>(seed: u64, options: RunOptions) -> Report {
     if is_drawn && profile.instances > 2 && options.mutant.is_none() && options.scenario.is_none() {
         profile.standbys = 2;
     }
+    profile.leasing_runs = leasing_runs(seed, options);
     let mut world = World::<W>::new(seed, rng, profile, options.mutant);
     world.start();
     world.verbose = options.verbose;
@@ -123,6 +124,17 @@ fn has_groups(seed: u64, options: RunOptions) -> bool {
 fn has_forwarding(seed: u64, options: RunOptions) -> bool {
     let is_drawn = !seed.is_multiple_of(2);
     options.mutant.map_or(is_drawn, AnyMutant::needs_forwarding)
+}
+
+/// In three seeds of seven all nodes confirm their reads, in two all use leases, and in two each
+/// process has its own setting. Mutants get leases, because some of them break only those.
+fn leasing_runs(seed: u64, options: RunOptions) -> u64 {
+    match seed % 7 {
+        _ if options.mutant.is_some() => u64::MAX,
+        0 | 3 => u64::MAX,
+        1 | 4 => Rng::new(!seed).draw(),
+        _ => 0,
+    }
 }
 
 /// Injects random faults and ends them. Sometimes the home must then heal before its groups return.

@@ -46,7 +46,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// Starts `nodes` nodes without a view and runs `steps` on them.
+    /// Starts `nodes` nodes with `reads: Leased` and without a view, and runs `steps` on them.
     pub fn run(
         seed: u64,
         mutant: Option<Mutant>,
@@ -54,7 +54,10 @@ impl Script {
         steps: impl FnOnce(&mut Self),
     ) -> Result<(), Failure> {
         let mut rng = Rng::new(seed);
-        let profile = Profile::scripted(seed, &mut rng, nodes);
+        let profile = Profile {
+            leasing_runs: u64::MAX,
+            ..Profile::scripted(seed, &mut rng, nodes)
+        };
         let mut world = World::<Etcd>::new(seed, rng, profile, mutant.map(AnyMutant::Node));
         world.clients.stopped = true;
         catch(seed, || {
@@ -78,7 +81,7 @@ impl Script {
     }
 
     /// Advances time. Every millisecond, each running node receives a write, and each node that
-    /// holds a read lease also a read.
+    /// confirms its reads or holds a lease also a read.
     pub fn advance(&mut self, millis: u64) {
         for _ in 0..millis {
             let running: Vec<ProcRef> = self.world.running().map(|(proc, _)| proc).collect();
@@ -86,6 +89,14 @@ impl Script {
                 self.world.write_and_read(proc);
             }
             self.world.run_until(self.world.now + MS);
+        }
+    }
+
+    /// Restarts `nodes` with `reads: Confirmed`, which every later restart gets too.
+    pub fn confirm_reads(&mut self, nodes: &[usize]) {
+        self.world.profile.leasing_runs &= (2 << self.world.runs) - 1;
+        for node in nodes {
+            self.restart(*node);
         }
     }
 

@@ -84,3 +84,16 @@ fn a_long_silence_is_described_without_its_phi() {
         assert_eq!(described(phi), "silent for 19766 ms (phi above 100)");
     }
 }
+
+#[test]
+fn a_burst_of_heartbeats_does_not_shorten_the_tolerated_silence() {
+    let (mut detector, mut now) = beats([100, 1_400].repeat(50));
+    let tolerated = |detector: &Detector, now| detector.lost_at(&Thresholds::default()).since(now);
+    let before = tolerated(&detector, now);
+    assert!(before > Micros::from_millis(SILENCE_MIN_MS));
+    for _ in 0..2 * DETECTOR_SAMPLES_MAX {
+        now = now.plus(Micros(100));
+        detector.record_heartbeat(now);
+    }
+    assert_eq!(tolerated(&detector, now), before);
+}

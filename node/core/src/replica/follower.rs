@@ -4,7 +4,7 @@
 use crate::detect::Detector;
 use crate::entry::{Entry, Position};
 use crate::ids::{Epoch, Index, Micros};
-use crate::message::{Hello, Message, RejectReason};
+use crate::message::{Hello, Leases, Message, RejectReason};
 
 use super::{LinkState, Mutant, Output, RefusalReason, Replica, Role, SessionId};
 
@@ -21,6 +21,8 @@ pub(super) struct Follower {
     pub detector: Detector,
     /// The primary has matched this node's log in this epoch.
     pub matched: bool,
+    /// The primary takes heartbeat replies as leases (V5).
+    pub grants_leases: bool,
     /// The primary has announced a snapshot.
     pub in_snapshot: bool,
     pub link: LinkState,
@@ -42,6 +44,7 @@ impl Follower {
         Self {
             detector: Detector::new(now, heartbeat),
             matched: false,
+            grants_leases: true,
             in_snapshot: false,
             link: LinkState::Silent,
             last_message_at: now,
@@ -123,8 +126,9 @@ impl Replica {
                 epoch,
                 start,
                 attempt,
+                leases,
             } if attempt == self.hello_attempt || self.has(Mutant::StaleWelcomeAccepted) => {
-                self.on_welcome(session, epoch, start);
+                self.on_welcome(session, epoch, start, leases);
             }
             Message::SnapshotFollows { epoch, attempt } if attempt == self.hello_attempt => {
                 self.on_snapshot_follows(session, epoch);
@@ -180,7 +184,7 @@ impl Replica {
         epoch == self.epoch() && self.storing.is_none() && matches!(self.role, Role::Follower(_))
     }
 
-    fn on_welcome(&mut self, session: SessionId, epoch: Epoch, start: Position) {
+    fn on_welcome(&mut self, session: SessionId, epoch: Epoch, start: Position, leases: Leases) {
         if !self.follows(epoch) {
             return;
         }
@@ -200,8 +204,10 @@ impl Replica {
         if !self.bars_primacy() {
             self.refusal = None;
         }
+        self.on_primary_leases(leases);
         if let Role::Follower(follower) = &mut self.role {
             follower.matched = true;
+            follower.grants_leases = leases.asked;
             follower.link = LinkState::Up;
             follower.last_message_at = now;
             // Do not sample the preceding gap as a heartbeat interval.
@@ -346,7 +352,7 @@ impl Replica {
             return;
         };
         follower.last_message_at = now;
-        follower.detector.record_arrival(now, true);
+        follower.detector.record_heartbeat(now);
         follower.stuck = stuck;
         if !follower.matched {
             // Resyncing from a snapshot: the primary is alive, but an unmatched log grants no
@@ -355,10 +361,11 @@ impl Replica {
         }
         follower.link = LinkState::Up;
         follower.primary_commit = follower.primary_commit.max(commit);
+        let grants_lease = follower.grants_leases && !ignored;
         if self.is_conflicted() {
             return;
         }
-        if !ignored {
+        if grants_lease {
             self.record_grant();
         }
         let reply = Message::HeartbeatReply {
@@ -394,9 +401,6 @@ impl Replica {
             // Any data that the disk lost precedes this epoch's opening entry, or the primary would
             // have detected it (V11).
             self.log_confirmed |= self.log.last().epoch == epoch;
-            if !self.has(Mutant::AcknowledgementGrantsNothing) {
-                self.record_grant();
-            }
             self.outputs
                 .push(Output::Send(session, Message::Ack { epoch, durable }));
         }

@@ -24,7 +24,6 @@ impl Replica {
                 }
             }
             Forward::Read { sequence } if self.takes_requests_of(sender) => {
-                self.hasten_heartbeat();
                 if let Role::Primary(primary) = &mut self.role {
                     let read = Read {
                         sequence,

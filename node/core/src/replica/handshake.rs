@@ -77,6 +77,7 @@ impl Replica {
             durable: Index(0),
             detector: Detector::new(self.now, self.timing.heartbeat),
             in_snapshot: start.is_none(),
+            confirmation: 0,
             limit: (Index(0), Index(0)),
         };
         if let Some(start) = start {
@@ -84,6 +85,7 @@ impl Replica {
                 epoch,
                 start,
                 attempt,
+                leases: self.leases(),
             };
             self.outputs.push(Output::Send(session, welcome));
             self.outputs.push(Output::Stream {

@@ -12,6 +12,7 @@ mod follower;
 mod forwarded;
 mod forwarding;
 mod handshake;
+mod leases;
 mod mutant;
 mod offer;
 mod outbox;
@@ -41,6 +42,7 @@ use crate::view::View;
 pub use digest::Digest;
 use eligibility::Eligibility;
 use follower::Follower;
+use leases::Grants;
 #[cfg(not(feature = "mutants"))]
 use mutant::Mutant;
 #[cfg(feature = "mutants")]
@@ -74,7 +76,7 @@ impl Default for Timing {
             lease: Micros::from_millis(300),
             drift: Micros::from_millis(30),
             silent_after: Micros::from_millis(1_000),
-            leased_reads: true,
+            leased_reads: false,
         }
     }
 }
@@ -239,9 +241,8 @@ pub struct Replica {
     view_stored_at: Micros,
     log: LogIndex,
     commit: Index,
-    /// The time of this node's last lease grant or acknowledgement in each epoch, kept while the
-    /// lease could still be valid (V5). Excludes epochs whose primary is proven to have stopped.
-    grants: BTreeMap<Epoch, Micros>,
+    /// The leases that this node must wait for before it serves (V5).
+    grants: Grants,
     await_nodes: BTreeSet<NodeId>,
     hello_attempt: u64,
     /// Inbound peer connections, each with its unanswered `Hello`, if any.
@@ -301,7 +302,7 @@ impl Replica {
             view_stored_at: now,
             log: LogIndex::recovered(start.log),
             commit: start.applied,
-            grants: BTreeMap::new(),
+            grants: Grants::unknown_before(now),
             await_nodes: BTreeSet::new(),
             hello_attempt: 0,
             accepted: BTreeMap::new(),
@@ -357,8 +358,10 @@ impl Replica {
         self.tick();
     }
 
-    /// Takes the outputs produced since the last call, in order.
+    /// Takes the outputs produced since the last call, in order. A round trip for reads starts only
+    /// here, so that it covers all reads of a batch of inputs.
     pub fn drain(&mut self) -> Vec<Output> {
+        self.confirm_reads();
         std::mem::take(&mut self.outputs)
     }
 

@@ -36,9 +36,9 @@ pub enum Mutant {
     StopProofClearsAllGrants,
     /// V6: a follower truncates entries that it knows are committed.
     TruncateCommitted,
-    /// V5: an acknowledgement is not counted as a grant, so that a lease granted to a primary two
+    /// V5: a follower does not take over its primary's wait, so that a lease granted to a primary two
     /// epochs ago is forgotten.
-    AcknowledgementGrantsNothing,
+    WaitNotInherited,
     /// V11: a follower's acknowledgements are not remembered.
     AcknowledgedForgotten,
     /// V11: a damaged node may lead.
@@ -98,7 +98,7 @@ impl Mutant {
         Self::LeaseBySynchronousOnly,
         Self::StopProofClearsAllGrants,
         Self::TruncateCommitted,
-        Self::AcknowledgementGrantsNothing,
+        Self::WaitNotInherited,
         Self::AcknowledgedForgotten,
         Self::DamagedMayLead,
         Self::CompleteNodeUnchecked,

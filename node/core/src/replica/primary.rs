@@ -10,6 +10,7 @@ use crate::ids::{Epoch, Index, Micros, NodeId};
 use crate::message::Message;
 use crate::view::View;
 
+use super::reads::PendingRead;
 use super::{Mutant, Output, ReadTicket, Replica, Role, RoleKind, SessionId, Timing};
 
 /// A primary's state for one epoch. After stepping down, it only replicates the rest of its log.
@@ -33,8 +34,8 @@ pub(super) struct Primary {
     pub stepped_down: bool,
     /// When the epoch's opening entry was committed.
     pub serving_since: Option<Micros>,
-    /// Reads awaiting proof of primacy, each with the last heartbeat sent before it arrived.
-    pub reads: BTreeMap<ReadTicket, u64>,
+    /// Reads awaiting proof of primacy.
+    pub reads: BTreeMap<ReadTicket, PendingRead>,
     /// The requests that were forwarded in this epoch (V14).
     pub inbox: Inbox,
     /// The last heartbeat that each node answered.
@@ -43,9 +44,7 @@ pub(super) struct Primary {
     pub progress_at: Micros,
     pub heartbeat_sequence: u64,
     pub heartbeat_due: Micros,
-    /// When a heartbeat was last sent to any follower.
-    pub heartbeat_sent: Micros,
-    /// Send times of the heartbeats whose replies can still grant a lease.
+    /// Send times of the recent heartbeats.
     heartbeats_sent: BTreeMap<u64, Micros>,
 }
 
@@ -57,6 +56,8 @@ pub(super) struct Peer {
     /// Failure detector for the follower's heartbeat replies.
     pub detector: Detector,
     pub in_snapshot: bool,
+    /// The last heartbeat that was sent on this connection to confirm reads.
+    pub confirmation: u64,
     /// The last [`Output::Limit`] emitted, as `(upto, commit)`.
     pub limit: (Index, Index),
 }
@@ -67,8 +68,13 @@ impl Replica {
             .view
             .as_ref()
             .expect("take_role checked that a view is stored");
+        let open_index = self.log.last().index.next();
+        let read = PendingRead {
+            heartbeat: 0,
+            index: open_index,
+        };
         Primary {
-            open_index: self.log.last().index.next(),
+            open_index,
             wait_for: view.synchronous.clone(),
             complete: view.synchronous.clone(),
             rolled_back: BTreeSet::new(),
@@ -77,49 +83,14 @@ impl Replica {
             serve_after: self.previous_leases_expiry(),
             stepped_down: false,
             serving_since: None,
-            reads: reads.into_iter().map(|ticket| (ticket, 0)).collect(),
+            reads: reads.into_iter().map(|ticket| (ticket, read)).collect(),
             inbox: Inbox::default(),
             answered: BTreeMap::new(),
             progress_at: self.now,
             heartbeat_sequence: 0,
             heartbeat_due: self.now,
-            heartbeat_sent: Micros(0),
             heartbeats_sent: BTreeMap::new(),
         }
-    }
-
-    /// When the last lease that a former primary may hold expires (V5).
-    ///
-    /// This node's own grants are not enough. After two promotions in quick succession, the
-    /// intermediate primary may have granted a lease that is still valid, while this node granted
-    /// none. But this node must have acknowledged to the intermediate primary to become complete,
-    /// and that primary had stopped granting by then. So an acknowledgement counts as a grant.
-    /// Process start counts too, because an earlier run's grants are unknown.
-    fn previous_leases_expiry(&self) -> Micros {
-        if self.has(Mutant::ServeBeforeLeaseExpiry) {
-            return Micros(0);
-        }
-        let latest = self.grants.values().max().copied().unwrap_or_default();
-        let latest = latest.max(self.started);
-        latest.plus(self.timing.lease).plus(self.timing.drift)
-    }
-
-    /// Records a lease grant or an acknowledgement in the current epoch.
-    pub(super) fn record_grant(&mut self) {
-        let now = self.now;
-        let epoch = self.epoch();
-        let validity = self.timing.lease.plus(self.timing.drift);
-        self.grants.retain(|_, at| now.since(*at) < validity);
-        self.grants.insert(epoch, now);
-    }
-
-    /// Drops the grants of the epoch before `epoch`, whose primary is proven to have stopped
-    /// serving (V5). Grants of earlier epochs remain, because other nodes may hold them.
-    pub(super) fn drop_previous_epoch_grants(&mut self, epoch: Epoch) {
-        if self.has(Mutant::StopProofClearsAllGrants) {
-            self.grants.clear();
-        }
-        self.grants.retain(|granted, _| granted.next() != epoch);
     }
 
     /// Sends the view to every connected peer that has no `Hello` pending.
@@ -229,14 +200,14 @@ impl Replica {
             return;
         }
         let now = self.now;
-        let lease = self.timing.lease;
+        let timing = self.timing;
         let Role::Primary(primary) = &mut self.role else {
             return;
         };
         let Some(peer) = primary.peers.get_mut(&session) else {
             return;
         };
-        peer.detector.record_arrival(now, true);
+        peer.detector.record_heartbeat(now);
         if sequence > primary.heartbeat_sequence {
             return;
         }
@@ -246,9 +217,11 @@ impl Replica {
             return;
         };
         self.latencies.replied(&peer.node, *sent, now);
-        let until = sent.plus(lease);
-        let granted = primary.leases.entry(peer.node.clone()).or_default();
-        *granted = until.max(*granted);
+        // A follower waits only for the leases that the handshake asked for (V5).
+        if timing.leased_reads {
+            let granted = primary.leases.entry(peer.node.clone()).or_default();
+            *granted = sent.plus(timing.lease).max(*granted);
+        }
     }
 
     /// Commits what is durable on this node and on every node that is waited for (V1).
@@ -356,7 +329,6 @@ impl Replica {
             heartbeat, lease, ..
         } = self.timing;
         let now = self.now;
-        let epoch = self.epoch();
         let commit = self.commit;
         self.record_primacy();
         let Role::Primary(primary) = &mut self.role else {
@@ -373,26 +345,32 @@ impl Replica {
             return;
         }
         primary.heartbeat_due = now.plus(heartbeat);
-        primary.heartbeat_sequence += 1;
-        let sequence = primary.heartbeat_sequence;
         // A reply that arrives after the lease length grants nothing.
         primary
             .heartbeats_sent
             .retain(|_, sent| now.since(*sent) < lease);
+        let followers: Vec<_> = primary.peers.keys().copied().collect();
+        self.send_heartbeat(&followers);
+    }
+
+    /// Sends the next heartbeat on these connections.
+    pub(super) fn send_heartbeat(&mut self, sessions: &[SessionId]) {
+        let (now, epoch, commit) = (self.now, self.epoch(), self.commit);
+        let Role::Primary(primary) = &mut self.role else {
+            return;
+        };
+        primary.heartbeat_sequence += 1;
+        let sequence = primary.heartbeat_sequence;
         primary.heartbeats_sent.insert(sequence, now);
-        let stuck = now.since(primary.progress_at);
-        let age = self.freshness.age(commit, now).unwrap_or(Micros(u64::MAX));
-        for session in primary.peers.keys() {
-            let heartbeat = Message::Heartbeat {
-                epoch,
-                sequence,
-                commit,
-                stuck,
-                age,
-            };
-            self.outputs.push(Output::Send(*session, heartbeat));
-            primary.heartbeat_sent = now;
-        }
+        let heartbeat = Message::Heartbeat {
+            epoch,
+            sequence,
+            commit,
+            stuck: now.since(primary.progress_at),
+            age: self.freshness.age(commit, now).unwrap_or(Micros(u64::MAX)),
+        };
+        let send = |session: &SessionId| Output::Send(*session, heartbeat.clone());
+        self.outputs.extend(sessions.iter().map(send));
     }
 
     /// When the next [`super::Input::Tick`] is needed.

@@ -41,6 +41,7 @@ pub(super) struct WireHello {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+#[allow(clippy::struct_excessive_bools, reason = "fields on the wire")]
 pub(super) struct WireWelcome {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
@@ -52,6 +53,12 @@ pub(super) struct WireWelcome {
     pub wants_cursor: bool,
     #[prost(bool, tag = "5")]
     pub forwarding: bool,
+    /// This and the next are negated, so that a primary of 0.9.0, which sends neither, counts as
+    /// asking for leases and waiting for them (V5).
+    #[prost(bool, tag = "6")]
+    pub asks_no_leases: bool,
+    #[prost(bool, tag = "7")]
+    pub awaits_no_leases: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

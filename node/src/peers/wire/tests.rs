@@ -36,11 +36,14 @@ fn every_message_round_trips() {
         damaged: true,
         attempt: 3,
     }));
-    round_trip(&Message::Welcome {
-        epoch: Epoch(3),
-        start: at(2, 8),
-        attempt: 3,
-    });
+    for (asked, awaited) in [(false, false), (false, true), (true, false)] {
+        round_trip(&Message::Welcome {
+            epoch: Epoch(3),
+            start: at(2, 8),
+            attempt: 3,
+            leases: Leases { asked, awaited },
+        });
+    }
     round_trip(&Message::SnapshotFollows {
         epoch: Epoch(3),
         attempt: 1,
@@ -229,12 +232,22 @@ fn a_primary_sets_the_flags_that_0_9_0_checks() {
         epoch,
         start,
         attempt,
+        leases: Leases::NONE,
     };
-    let forwarding = b"\x12\x08\x08\x03\x12\x00\x18\x01\x28\x01";
+    let forwarding = b"\x12\x0c\x08\x03\x12\x00\x18\x01\x28\x01\x30\x01\x38\x01";
     assert_eq!(encode(&welcome), forwarding[..]);
     let follows = Message::SnapshotFollows { epoch, attempt };
     let wants_cursor = b"\x1a\x06\x08\x03\x18\x01\x20\x01";
     assert_eq!(encode(&follows), wants_cursor[..]);
+}
+
+#[test]
+fn a_primary_of_0_9_0_counts_as_asking_for_leases_and_waiting_for_them() {
+    let welcome = Bytes::from_static(b"\x12\x08\x08\x03\x12\x00\x18\x01\x28\x01");
+    let Ok(Packet::Core(Message::Welcome { leases, .. })) = decode(welcome) else {
+        panic!("the bytes are a Welcome");
+    };
+    assert!(leases.asked && leases.awaited, "{leases:?}");
 }
 
 #[test]

@@ -10,6 +10,7 @@ use standby_interface::ReplicationError;
 
 use super::Driver;
 use crate::limits::{BATCHES_IN_FLIGHT_MAX, PRUNE_EVERY_MS};
+use crate::replication::pending::ReadReply;
 use crate::replication::{ApplyJob, Proposal, unix_ms};
 
 impl<O: Send + 'static> Driver<O> {
@@ -112,6 +113,22 @@ impl<O: Send + 'static> Driver<O> {
     pub(super) fn next_read_ticket(&mut self) -> ReadTicket {
         self.next_ticket += 1;
         ReadTicket(self.next_ticket)
+    }
+
+    /// Answers a proven read if `index` is applied, which saves waking the apply thread. Otherwise adds
+    /// it to `unapplied`.
+    pub(super) fn answer_read(
+        &mut self,
+        ticket: ReadTicket,
+        index: Index,
+        unapplied: &mut Vec<ReadReply>,
+    ) {
+        let reply = self.reads.remove(&ticket);
+        match reply.or_else(|| self.forwarded_reads.remove(&ticket)) {
+            // The client may have disconnected.
+            Some(reply) if self.parts.shared.applied() >= index => _ = reply.send(Ok(())),
+            reply => unapplied.extend(reply),
+        }
     }
 
     pub(super) fn refuse_read(&mut self, ticket: ReadTicket) {

@@ -118,6 +118,27 @@ fn committed_ordered_command_is_applied_without_delay() {
 }
 
 #[test]
+fn proven_read_involves_the_apply_thread_only_if_its_index_is_not_applied() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut driver = driver(dir.path());
+    driver.adopt(&first_view());
+    driver.adopt(&first_view().go_alone());
+    driver.sync_log();
+    driver.process_outputs();
+    let (apply_jobs, mut jobs) = unbounded_channel();
+    driver.parts.apply_jobs = apply_jobs;
+    for (applied, is_answered) in [(1, false), (2, true)] {
+        driver.parts.shared.set_applied(Index(applied));
+        let (reply, mut answer) = oneshot::channel();
+        driver.take(Command::Read(reply));
+        driver.process_outputs();
+        assert_eq!(answer.try_recv() == Ok(Ok(())), is_answered);
+        let is_queued = matches!(jobs.try_recv(), Ok(ApplyJob::Reads(_)));
+        assert_eq!(is_queued, !is_answered);
+    }
+}
+
+#[test]
 fn forced_promotion_of_the_same_node_closes_its_writer() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut driver = driver(dir.path());

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index};
@@ -11,9 +11,10 @@ use standby_interface::ZeoStatus;
 use standby_store::disk::Inodes;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::volume::LEVEL_MIN;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use super::signals::{LogBacklog, LogSpace, Stopwatch};
+use crate::limits::READS_IN_FLIGHT_MAX;
 use crate::replication::Capabilities;
 use crate::replication::ordered::OrderedQueue;
 
@@ -142,19 +143,39 @@ impl Default for DiskShared {
     }
 }
 
+/// Bounds the reads that wait for proof of primacy.
+#[derive(Debug)]
+pub struct ReadPlaces(pub Semaphore);
+
+impl Default for ReadPlaces {
+    fn default() -> Self {
+        Self(Semaphore::new(READS_IN_FLIGHT_MAX))
+    }
+}
+
 /// Written by the tasks that handle clients' requests.
 #[derive(Debug, Default)]
 pub struct ClientsShared {
-    /// Number of requests in flight.
+    /// Number of commands in flight.
     pub waiting: AtomicUsize,
-    /// Total size of the requests in flight.
+    /// Total size of the commands in flight.
     pub waiting_bytes: AtomicUsize,
+    /// The places of the reads that wait for proof of primacy.
+    pub reads: ReadPlaces,
     /// Until this time, in microseconds, a primary applies forwarded commands without a delay.
     pub applies_eagerly_until: AtomicU64,
     /// A switchover request: the epoch in which it was made, and the target.
     pub wants_switchover: Mutex<Option<(Epoch, String)>>,
     /// Ordered commands on their way to the log. The driver takes them.
     pub(in crate::replication) ordered: OrderedQueue,
+}
+
+impl ClientsShared {
+    /// Number of commands and reads that wait for replication.
+    pub fn waiting_requests(&self) -> usize {
+        let reads = READS_IN_FLIGHT_MAX - self.reads.0.available_permits();
+        self.waiting.load(Ordering::Relaxed) + reads
+    }
 }
 
 /// Written by the etcd or ZEO interface, through its host.

@@ -407,6 +407,7 @@ impl<W: Workload> World<W> {
             volume,
             clock,
             never_promoted: self.profile.is_never_promoted(&pod.name),
+            leased_reads: self.profile.leases_reads(run),
         };
         let process = Process::start(
             placement,

@@ -90,6 +90,8 @@ pub struct Report {
     pub reads: u64,
     /// Reads served under a read lease, without a heartbeat round.
     pub leased_reads: u64,
+    /// Reads that waited for proof of primacy.
+    pub confirmed_reads: u64,
     /// Client requests that were refused or had an unknown outcome.
     pub refused: u64,
     /// Client requests that timed out.
@@ -207,6 +209,7 @@ impl Report {
         self.forwarded += other.forwarded;
         self.reads += other.reads;
         self.leased_reads += other.leased_reads;
+        self.confirmed_reads += other.confirmed_reads;
         self.refused += other.refused;
         self.timed_out += other.timed_out;
         self.stale_with_excessive_drift += other.stale_with_excessive_drift;
@@ -273,7 +276,8 @@ impl Report {
             "clients": {
                 "asked": self.requests, "answered": self.answered,
                 "acknowledged": self.acknowledged, "forwarded": self.forwarded,
-                "reads": self.reads, "leasedReads": self.leased_reads, "refused": self.refused,
+                "reads": self.reads, "leasedReads": self.leased_reads,
+                "confirmedReads": self.confirmed_reads, "refused": self.refused,
                 "gaveUp": self.timed_out, "leasesExpired": self.leases_expired,
                 "watches": self.watches, "watchesCompacted": self.watches_compacted,
                 "eventsWatched": self.events_watched,

@@ -206,7 +206,10 @@ impl<W: Workload> World<W> {
                 self.apply(proc);
                 invariants::never_promoted::serves(self, proc);
             }
-            Output::ReadReady(ticket, _) => self.finish_read(proc, ticket, true),
+            Output::ReadReady(ticket, _) => {
+                self.report.confirmed_reads += 1;
+                self.finish_read(proc, ticket, true);
+            }
             Output::ReadRefused(ticket) => self.finish_read(proc, ticket, false),
             Output::Role(kind) => self.role_changed(proc, kind),
             Output::Discard => self.discard(proc),

@@ -129,6 +129,7 @@ pub struct Placement {
     pub volume: usize,
     pub clock: Clock,
     pub never_promoted: bool,
+    pub leased_reads: bool,
 }
 
 /// The replication core of a starting process. Mirrors `node/src/run/committed.rs`.
@@ -151,7 +152,10 @@ fn start_replica<I>(
             .damage
             .clone()
             .map(|what| RefusalReason::DamagedLog { what }),
-        timing: Timing::default(),
+        timing: Timing {
+            leased_reads: placement.leased_reads,
+            ..Timing::default()
+        },
     };
     let now = placement.clock.at(now);
     let mut replica = if placement.never_promoted {

@@ -63,15 +63,47 @@ fn new_primary_waits_for_the_lease_it_granted() {
 /// Two promotions happen within one lease. Node 2 never followed node 0, so it granted it nothing.
 #[test]
 fn new_primary_waits_for_a_lease_from_two_epochs_ago() {
-    let mutant = Mutant::AcknowledgementGrantsNothing;
-    assert_detects(mutant, Invariant::NoStaleResponses, 4, |script| {
-        script.bootstrap(&[0, 1]);
+    let mutant = Mutant::WaitNotInherited;
+    for confirming in [&[][..], &[1, 2, 3]] {
+        assert_detects(mutant, Invariant::NoStaleResponses, 4, |script| {
+            script.confirm_reads(confirming);
+            script.bootstrap(&[0, 1]);
+            script.isolate(0);
+            script.promote(1, &[1, 2, 3]);
+            script.set_standby(2, &[1, 2, 3]);
+            script.promote(2, &[1, 2, 3]);
+            script.set_standby(3, &[1, 2, 3]);
+            expect_writes(script, 1_000);
+        });
+    }
+}
+
+/// The standby has granted a lease, restarts with `reads: Confirmed`, and is promoted at once.
+#[test]
+fn restarted_node_waits_for_a_lease_whatever_its_own_setting() {
+    let mutant = Mutant::ServeBeforeLeaseExpiry;
+    assert_detects(mutant, Invariant::NoStaleResponses, 3, |script| {
+        script.bootstrap(&[0, 1, 2]);
         script.isolate(0);
-        script.promote(1, &[1, 2, 3]);
-        script.set_standby(2, &[1, 2, 3]);
-        script.promote(2, &[1, 2, 3]);
-        script.set_standby(3, &[1, 2, 3]);
+        script.confirm_reads(&[1]);
+        script.advance(20);
+        script.promote(1, &[1, 2]);
+        script.set_standby(2, &[1, 2]);
         expect_writes(script, 1_000);
+    });
+}
+
+/// The isolated primary keeps receiving reads, and must answer none of them.
+#[test]
+fn new_primary_serves_at_once_if_no_lease_was_asked_for() {
+    assert_passes(3, |script| {
+        script.confirm_reads(&[0, 1, 2]);
+        script.bootstrap(&[0, 1, 2]);
+        script.isolate(0);
+        script.promote(1, &[1, 2]);
+        script.set_standby(2, &[1, 2]);
+        expect_writes(script, 100);
+        script.advance(1_000);
     });
 }
 
@@ -274,6 +306,10 @@ fn arbitrary_valid_view_changes_are_safe() {
     const NODES: usize = 4;
     const ALL: [usize; NODES] = [0, 1, 2, 3];
     assert_passes(NODES, |script| {
+        let confirming: Vec<usize> = ALL.into_iter().filter(|_| script.random(2) > 0).collect();
+        if !confirming.is_empty() {
+            script.confirm_reads(&confirming);
+        }
         script.bootstrap(&ALL);
         for _ in 0..60 {
             let view = script.view();

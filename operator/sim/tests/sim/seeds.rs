@@ -13,7 +13,7 @@
 //! pulling from the home.
 //!
 //! In one seed in five, the following operator may take the Lease early. One seed in three asks for two
-//! standbys, if it has enough nodes.
+//! standbys, if it has enough nodes. Nodes confirm their reads, use leases, or have mixed settings.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -132,6 +132,10 @@ fn assert_enough_activity(report: &Report) {
     let hours = whole_hours(report);
     assert!(report.acknowledged > hours * 3_000, "too few writes");
     assert!(report.leased_reads > hours * 500, "too few leased reads");
+    assert!(
+        report.confirmed_reads > hours * 500,
+        "too few confirmed reads"
+    );
     assert!(report.promotions > hours * 10, "too few promotions");
     assert!(
         report.heals * MINUTES_PER_SEED_MAX > hours * 60,

@@ -118,7 +118,7 @@ fn standby_is_sent_the_commit_index_while_it_has_commands() {
 
 #[test]
 fn read_index_needs_a_lease_or_a_later_heartbeat() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let read = |sequence| Message::Forward(Forward::Read { sequence });
     assert!(!node.receive(1, read(1)).contains(&notice(2, Some(1))));
     let mut heartbeats = node

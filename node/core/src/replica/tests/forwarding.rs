@@ -156,10 +156,9 @@ fn promoted_node_appends_only_the_commands_that_its_log_lacks() {
     let (_, lost) = node.forward(b"lost").remove(0);
     node.replicate(PRIMARY, vec![logged(2, 3, &survivor)], 2);
     node.become_primary(&alone(4, "b"));
-    node.durable(4, 5);
-    assert!(!node.replica.has_forwarded(), "its lease has not expired");
+    assert!(!node.replica.has_forwarded(), "both are still in doubt");
     let committed = |ticket, index| [Settled::Committed(Ticket(ticket), Index(index))];
-    assert_eq!(settled(&node.after(1_000)), committed(1, 3));
+    assert_eq!(settled(&node.durable(4, 5)), committed(1, 3));
     node.replica.append_forwarded(node.now, None, |_| Ok(()));
     let append = Output::Append(vec![logged(4, 6, &lost)]);
     assert_eq!(node.replica.drain(), [append]);

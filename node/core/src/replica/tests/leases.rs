@@ -2,6 +2,34 @@
 
 use super::*;
 
+const ASKED: Leases = Leases {
+    asked: true,
+    awaited: false,
+};
+const AWAITED: Leases = Leases {
+    asked: false,
+    awaited: true,
+};
+
+/// Like [`matched_follower`], under a primary that asks for leases.
+fn granting_follower() -> Node {
+    let mut node = recovered_node("b").log(&[(1, 1), (2, 2)]).settled();
+    node.adopt(&paired(2, "a", &["b"]));
+    node.welcomed_with(9, 2, at(2, 2), ASKED);
+    node
+}
+
+/// Promotes `b` after epoch 2, and returns how many milliseconds pass until it serves.
+fn wait_after_promotion(mut node: Node) -> u64 {
+    node.become_primary(&alone(4, "b"));
+    node.durable(4, 4);
+    let serves_after = |millis: &u64| {
+        node.after((*millis).min(1));
+        node.replica.serves()
+    };
+    (0..1_000).find(serves_after).expect("the node serves")
+}
+
 fn reply(node: &mut Node, session: u64, epoch: u64, sequence: u64) {
     let index = node.replica.log().last().index;
     node.receive(
@@ -27,7 +55,7 @@ fn heartbeat_sequence(outputs: &[Output]) -> u64 {
 
 #[test]
 fn v5_lease_counts_from_when_the_heartbeat_was_sent() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let sequence = heartbeat_sequence(&node.after(100));
     let sent = node.now;
     node.after(50);
@@ -40,7 +68,7 @@ fn v5_lease_counts_from_when_the_heartbeat_was_sent() {
 
 #[test]
 fn v5_pending_standby_must_also_grant_the_lease() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let view = paired(2, "a", &["b"]);
     let sequence = heartbeat_sequence(&node.after(100));
     reply(&mut node, 1, 2, sequence);
@@ -51,7 +79,7 @@ fn v5_pending_standby_must_also_grant_the_lease() {
 
 #[test]
 fn v5_reply_later_than_the_lease_grants_nothing() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let sequence = heartbeat_sequence(&node.after(100));
     node.after(450);
     reply(&mut node, 1, 2, sequence);
@@ -60,7 +88,7 @@ fn v5_reply_later_than_the_lease_grants_nothing() {
 
 #[test]
 fn v5_promoted_node_waits_for_its_grants_to_expire() {
-    let mut node = matched_follower();
+    let mut node = granting_follower();
     node.heartbeat(9, 2, 1);
     let granted = node.now;
     let view = bare(3, "b", &["a", "b"]);
@@ -81,7 +109,7 @@ fn v5_promoted_node_waits_for_its_grants_to_expire() {
 
 #[test]
 fn v5_stop_proof_skips_the_lease_wait_in_later_epochs_too() {
-    let mut node = matched_follower();
+    let mut node = granting_follower();
     node.heartbeat(9, 2, 1);
     node.push_view(&bare(3, "b", &["a", "b"]), &[], true);
     node.step(Input::ViewStored(Epoch(3)));
@@ -95,7 +123,7 @@ fn v5_stop_proof_skips_the_lease_wait_in_later_epochs_too() {
 
 #[test]
 fn v5_stop_proof_covers_only_its_own_epoch() {
-    let mut node = matched_follower();
+    let mut node = granting_follower();
     node.heartbeat(9, 2, 1);
     // c, the primary of epoch 3, is proven dead; a, the primary of epoch 2, may still hold b's
     // lease.
@@ -120,10 +148,10 @@ fn v5_stop_proof_covers_only_its_own_epoch() {
 fn v5_promoted_node_waits_for_a_lease_granted_two_epochs_ago() {
     let mut node = recovered_node("c").log(&[(1, 1), (2, 2)]).settled();
     node.adopt(&bare(3, "b", &["a", "b"]));
-    node.welcomed(9, 3, at(2, 2));
+    node.welcomed_with(9, 3, at(2, 2), AWAITED);
     node.appended(9, 3, at(2, 2), 3, 0);
     node.durable(3, 3);
-    let acknowledged = node.now;
+    let welcomed = node.now;
     node.adopt(&paired(4, "b", &["c"]));
     node.adopt(&bare(5, "c", &["b", "c"]));
     let next = paired(6, "c", &["d"]);
@@ -134,7 +162,7 @@ fn v5_promoted_node_waits_for_a_lease_granted_two_epochs_ago() {
     node.acked(1, 6, last.index.0);
     assert_eq!(node.replica.commit(), Index(0), "a may still answer reads");
     let timing = Timing::default();
-    let expiry = acknowledged.plus(timing.lease).plus(timing.drift);
+    let expiry = welcomed.plus(timing.lease).plus(timing.drift);
     node.after(expiry.since(node.now).as_millis());
     assert_eq!(node.replica.commit(), last.index);
 }
@@ -152,6 +180,44 @@ fn v5_process_start_counts_as_a_grant() {
     assert_eq!(node.replica.commit(), Index(0));
     node.after(440);
     assert_eq!(node.replica.commit(), Index(3));
+}
+
+#[test]
+fn v5_promoted_node_waits_only_for_leases_that_were_asked_for() {
+    for (mut node, wait_ms) in [(matched_follower(), 0), (granting_follower(), 330)] {
+        node.heartbeat(9, 2, 1);
+        assert_eq!(wait_after_promotion(node), wait_ms);
+    }
+}
+
+#[test]
+fn v5_restarted_node_waits_until_a_primary_rules_out_all_leases() {
+    for (leases, wait_ms) in [(Leases::NONE, 0), (ASKED, 230), (AWAITED, 330)] {
+        let restarted = recovered_node("b").view(paired(2, "a", &["b"]));
+        let mut node = restarted.log(&[(1, 1), (2, 2)]).started();
+        node.after(100);
+        node.welcomed_with(9, 2, at(2, 2), leases);
+        assert_eq!(wait_after_promotion(node), wait_ms, "{leases:?}");
+    }
+}
+
+#[test]
+fn v5_handshake_says_whether_the_primary_asks_for_leases_or_waits_for_any() {
+    let cases = [
+        (recovered_node("a").settled(), Leases::NONE),
+        (recovered_node("a").leased_reads().settled(), ASKED),
+        (recovered_node("a").started(), AWAITED),
+    ];
+    for (mut node, expected) in cases {
+        let view = paired(2, "a", &["b"]);
+        node.become_primary(&view);
+        let outputs = node.accept_follower(1, hello("b", &view, &[(1, 1)]));
+        let said = outputs.iter().find_map(|output| match output {
+            Output::Send(_, Message::Welcome { leases, .. }) => Some(*leases),
+            _ => None,
+        });
+        assert_eq!(said, Some(expected));
+    }
 }
 
 #[test]

@@ -65,6 +65,7 @@ fn v6_reply_to_a_stale_hello_is_ignored() {
         epoch: Epoch(2),
         start: at(1, 1),
         attempt: early,
+        leases: Leases::NONE,
     };
     assert_eq!(node.receive(9, welcome), []);
     assert_eq!(node.replica.log().last(), at(1, 2));
@@ -98,6 +99,7 @@ fn handshake_succeeds_on_high_latency_links() {
                     epoch,
                     start,
                     attempt,
+                    leases: Leases::NONE,
                 };
                 if !node.receive(9, welcome).is_empty() {
                     matched.get_or_insert(now_ms);

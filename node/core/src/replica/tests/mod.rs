@@ -18,7 +18,7 @@ use bytes::Bytes;
 use super::*;
 use crate::entry::{Entry, NewHistory};
 use crate::ids::VolumeId;
-use crate::message::RejectReason;
+use crate::message::{Leases, RejectReason};
 use crate::view::Loss;
 
 /// The start time of every node, well above zero.
@@ -116,6 +116,11 @@ impl NodeBuilder {
 
     pub fn applied(mut self, index: u64) -> Self {
         self.start.applied = Index(index);
+        self
+    }
+
+    pub fn leased_reads(mut self) -> Self {
+        self.start.timing.leased_reads = true;
         self
     }
 
@@ -219,6 +224,17 @@ impl Node {
 
     /// Connects on `session` and receives a `Welcome` for `epoch` that continues after `start`.
     pub fn welcomed(&mut self, session: u64, epoch: u64, start: Position) -> Vec<Output> {
+        self.welcomed_with(session, epoch, start, Leases::NONE)
+    }
+
+    /// Like [`Node::welcomed`], by a primary that says `leases`.
+    pub fn welcomed_with(
+        &mut self,
+        session: u64,
+        epoch: u64,
+        start: Position,
+        leases: Leases,
+    ) -> Vec<Output> {
         let outputs = self.step(Input::Connected(SessionId(session)));
         let attempt = attempt_of(&outputs);
         let epoch = Epoch(epoch);
@@ -226,6 +242,7 @@ impl Node {
             epoch,
             start,
             attempt,
+            leases,
         };
         self.receive(session, welcome)
     }
@@ -315,8 +332,16 @@ pub fn ack(session: u64, epoch: u64, index: u64) -> Output {
 /// `a` leads epoch 2 with `b` synchronous: the log is `1@1 2@2`, all of it committed; `b` is on
 /// connection 1.
 pub fn serving_primary() -> Node {
+    serve(recovered_node("a").settled())
+}
+
+/// Like [`serving_primary`], with `reads: Leased`.
+pub fn leasing_primary() -> Node {
+    serve(recovered_node("a").leased_reads().settled())
+}
+
+fn serve(mut node: Node) -> Node {
     let view = paired(2, "a", &["b"]);
-    let mut node = recovered_node("a").settled();
     node.become_primary(&view);
     node.durable(2, 2);
     node.accept_follower(1, hello("b", &view, &[(1, 1)]));

@@ -4,7 +4,7 @@ use super::*;
 
 /// A serving primary that holds a fresh lease from `b`.
 fn with_lease() -> Node {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let outputs = node.after(100);
     let Some(Output::Send(_, Message::Heartbeat { sequence, .. })) = outputs.last() else {
         panic!("expected a heartbeat: {outputs:?}");
@@ -28,15 +28,96 @@ fn v5_leased_read_is_ready_at_the_commit_index() {
     );
 }
 
+/// The connection and the sequence number of each heartbeat among `outputs`.
+fn heartbeats_in(outputs: &[Output]) -> Vec<(u64, u64)> {
+    let heartbeat = |output: &Output| match output {
+        Output::Send(session, Message::Heartbeat { sequence, .. }) => Some((session.0, *sequence)),
+        _ => None,
+    };
+    outputs.iter().filter_map(heartbeat).collect()
+}
+
+fn ready_in(outputs: &[Output]) -> Vec<u64> {
+    let ready = |output: &Output| match output {
+        Output::ReadReady(ticket, _) => Some(ticket.0),
+        _ => None,
+    };
+    outputs.iter().filter_map(ready).collect()
+}
+
+/// Answers the only heartbeat among `outputs`.
+fn confirm(node: &mut Node, outputs: &[Output]) -> Vec<Output> {
+    let [(session, sequence)] = heartbeats_in(outputs)[..] else {
+        panic!("expected one heartbeat: {outputs:?}");
+    };
+    let reply = Message::HeartbeatReply {
+        epoch: Epoch(2),
+        sequence,
+        durable: Index(2),
+    };
+    node.receive(session, reply)
+}
+
 #[test]
-fn v5_without_leases_every_read_needs_a_round_trip() {
-    let mut node = with_lease();
-    assert!(node.replica.read_lease() > node.now);
-    node.replica.timing.leased_reads = false;
-    assert_eq!(node.replica.read_lease(), Micros(0));
-    let outputs = node.step(Input::Read(ReadTicket(1)));
-    let answered = |output: &Output| matches!(output, Output::ReadReady(..));
-    assert!(!outputs.iter().any(answered), "{outputs:?}");
+fn v5_without_leases_every_read_needs_a_round_trip_and_no_timer() {
+    let mut node = serving_primary();
+    for ticket in 1..=3 {
+        let asked = node.step(Input::Read(ReadTicket(ticket)));
+        assert_eq!(ready_in(&asked), []);
+        let ready = Output::ReadReady(ReadTicket(ticket), Index(2));
+        assert_eq!(confirm(&mut node, &asked), [ready]);
+        assert_eq!(node.replica.read_lease(), Micros(0));
+    }
+}
+
+#[test]
+fn v5_reads_that_arrive_during_a_round_trip_share_the_next() {
+    let mut node = serving_primary();
+    node.replica.step(node.now, Input::Read(ReadTicket(1)));
+    let first = node.step(Input::Read(ReadTicket(2)));
+    assert_eq!(node.step(Input::Read(ReadTicket(3))), []);
+    assert_eq!(node.step(Input::ForwardRead(ReadTicket(4))), []);
+    let second = confirm(&mut node, &first);
+    assert_eq!(ready_in(&second), [1, 2]);
+    let last = confirm(&mut node, &second);
+    assert_eq!(
+        (ready_in(&last), heartbeats_in(&last)),
+        (vec![3, 4], vec![])
+    );
+}
+
+#[test]
+fn v5_only_awaited_nodes_are_asked_to_confirm() {
+    let mut node = serving_primary();
+    let view = paired(2, "a", &["b"]);
+    node.accept_follower(2, hello("c", &view, &[(1, 1)]));
+    let to_standby = node.step(Input::Read(ReadTicket(1)));
+    let to_pending_standby = node.push_view(&view, &["c"], false);
+    assert_eq!(confirm(&mut node, &to_standby), []);
+    assert_eq!(ready_in(&confirm(&mut node, &to_pending_standby)), [1]);
+}
+
+#[test]
+fn v5_unanswered_round_trip_is_repeated_after_a_handshake_or_by_the_next_heartbeat() {
+    let mut node = serving_primary();
+    node.step(Input::Read(ReadTicket(1)));
+    let again = node.accept_follower(2, hello("b", &paired(2, "a", &["b"]), &[(1, 1), (2, 2)]));
+    assert_eq!(ready_in(&confirm(&mut node, &again)), [1]);
+    node.step(Input::Read(ReadTicket(2)));
+    let periodic = node.after(100);
+    assert_eq!(ready_in(&confirm(&mut node, &periodic)), [2]);
+}
+
+#[test]
+fn v5_read_does_not_wait_for_writes_that_commit_during_its_round_trip() {
+    let mut node = serving_primary();
+    let asked = node.step(Input::Read(ReadTicket(1)));
+    node.propose("w");
+    node.durable(2, 3);
+    node.acked(1, 2, 3);
+    assert_eq!(node.replica.commit(), Index(3));
+    let ready = Output::ReadReady(ReadTicket(1), Index(2));
+    assert_eq!(confirm(&mut node, &asked), [ready]);
 }
 
 #[test]
@@ -62,7 +143,7 @@ fn v5_unleased_read_sends_a_heartbeat_and_awaits_the_reply() {
 /// The round trip to the standby is longer than a lease.
 #[test]
 fn v5_read_succeeds_when_the_round_trip_exceeds_the_lease() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let heartbeats = |outputs: &[Output]| -> Vec<u64> {
         let sequence = |output: &Output| match output {
             Output::Send(_, Message::Heartbeat { sequence, .. }) => Some(*sequence),

@@ -330,7 +330,7 @@ fn v10_conflicting_view_stops_a_follower_acknowledging() {
 
 #[test]
 fn v10_conflicting_view_stops_a_primary_committing() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     node.receive(
         1,
         Message::HeartbeatReply {
@@ -388,7 +388,7 @@ fn foreign_view_refusal_clears_on_own_view_or_timeout() {
 
 #[test]
 fn ack_beyond_the_log_closes_the_connection() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     let reply = Message::HeartbeatReply {
         epoch: Epoch(2),
         sequence: 1,

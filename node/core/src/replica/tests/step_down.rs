@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn v8_stepped_down_primary_refuses_writes_and_reads() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     node.step(Input::Read(ReadTicket(1)));
     assert_eq!(
         node.step(Input::StepDown(Epoch(2))),

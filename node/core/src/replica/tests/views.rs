@@ -117,7 +117,7 @@ fn follower_with_an_older_view_is_sent_the_view_first() {
 
 #[test]
 fn v2_primary_commits_nothing_while_storing_a_higher_view() {
-    let mut node = serving_primary();
+    let mut node = leasing_primary();
     node.propose("w");
     node.push_view(&bare(3, "b", &["a", "b"]), &[], false);
     node.durable(2, 3);

@@ -145,7 +145,11 @@ impl World {
             log: outline(&instance.disk.log),
             applied: instance.disk.applied,
             refusal: None,
-            timing: Timing::default(),
+            // Every heartbeat reply is then a grant, as `committed` assumes.
+            timing: Timing {
+                leased_reads: true,
+                ..Timing::default()
+            },
         };
         let mut replica = Replica::new(start, self.now);
         if let Some(mutant) = self.mutant {

@@ -230,8 +230,8 @@ impl World<Etcd> {
         }
     }
 
-    /// Sends a put straight to `to`, and a linearizable read if `to` holds a read lease. Any other
-    /// read would trigger a heartbeat, and so change which leases are granted. Each request comes
+    /// Sends a put straight to `to`, and a linearizable read unless `to` uses leases and holds none.
+    /// That read would trigger a heartbeat, and so change which leases are granted. Each request comes
     /// from a new client, so that pending requests do not hold it up. With forwarding, every node
     /// gets both.
     pub fn write_and_read(&mut self, to: ProcRef) {
@@ -245,11 +245,12 @@ impl World<Etcd> {
             end: Bytes::new(),
             serializable: false,
         };
-        let has_lease = self
-            .proc(to)
-            .is_some_and(|process| process.clock.at(self.now) < process.replica.read_lease());
+        let reads = !self.profile.leases_reads(to.run)
+            || self
+                .proc(to)
+                .is_some_and(|process| process.clock.at(self.now) < process.replica.read_lease());
         let forwards = self.profile.forwarding;
-        for operation in std::iter::once(put).chain((has_lease || forwards).then_some(range)) {
+        for operation in std::iter::once(put).chain((reads || forwards).then_some(range)) {
             self.workload.clients.push(Client::new(forwards));
             self.send_request(self.workload.clients.len() - 1, to, operation);
         }
@@ -403,7 +404,7 @@ impl World<Etcd> {
 
     fn check_reply(&mut self, which: usize, pending: &Pending, reply: &Reply) {
         self.report.answered += 1;
-        let stale_reads_allowed = self.profile.excessive_drift;
+        let stale_reads_allowed = self.profile.allows_stale_reads();
         let check = match reply {
             Reply::Written(outcome) => {
                 self.report.acknowledged += 1;

@@ -339,7 +339,7 @@ impl World<Zeo> {
             return;
         }
         // Read leases are only safe while clock drift stays within the documented bound.
-        if self.profile.excessive_drift {
+        if self.profile.allows_stale_reads() {
             self.report.stale_with_excessive_drift += 1;
             return;
         }
