@@ -1224,8 +1224,8 @@ spec:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true
               reads:
-                default: Leased
-                description: 'How the primary verifies its role before a linearizable read. Leased: a confirmation from the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it on virtual machines whose monotonic clock stops while they are paused. Defaults to Leased.'
+                default: Confirmed
+                description: 'How the primary verifies its role before a linearizable read. Confirmed: with a round trip to the synchronous standby, which concurrent reads share. Leased: a confirmation is valid for 0.3 s. A failover then waits that long, and a pause that stops the clocks can cause stale reads. Defaults to Confirmed.'
                 enum:
                 - Leased
                 - Confirmed

@@ -19,8 +19,8 @@ spec:
   formatLevel: 5
   # Without a synchronous standby, writes wait (Strict) or the primary continues alone (Available).
   durability: Strict
-  # Confirmed checks with the standby on every linearizable read. Use it on virtual machines that get paused.
-  reads: Leased
+  # Leased saves each linearizable read a round trip to the standby, but is unsafe on virtual machines that get paused.
+  reads: Confirmed
   failover:
     # Manual reports the failure and waits for the annotation standby.dev/promote.
     mode: Automatic

@@ -140,7 +140,7 @@ pub struct Config {
     pub insecure_loopback: bool,
 
     /// How the primary confirms that it is still primary for a linearizable read.
-    #[arg(long, env = "STANDBY_READS", value_enum, default_value_t = Reads::Leased)]
+    #[arg(long, env = "STANDBY_READS", value_enum, default_value_t = Reads::Confirmed)]
     pub reads: Reads,
 
     /// How much longer than a second a change to a Service may take to reach every host; at most
@@ -259,10 +259,10 @@ impl fmt::Display for InterfaceName {
 /// How the primary confirms its role for linearizable reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Reads {
-    /// Each reply from the synchronous standby covers all reads for the next 0.3 s.
+    /// Each reply from the synchronous standby covers all reads for the next 0.3 s. A failover waits
+    /// that long, and a pause that stops the clocks can cause stale reads.
     Leased,
-    /// Every read needs a reply from the synchronous standby. For virtual machines that can be
-    /// paused, because their clocks stop too.
+    /// Every read needs a reply from the synchronous standby, which concurrent reads share.
     Confirmed,
 }
 

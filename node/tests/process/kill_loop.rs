@@ -9,7 +9,7 @@ use standby_testkit::{LoopbackCluster, Polling};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::support::{catch_up, client, start, take_over, value};
+use crate::support::{catch_up, client, start, start_with, take_over, value};
 use crate::workload::Workload;
 
 const WRITERS: usize = 4;
@@ -151,7 +151,12 @@ async fn switchovers_lose_and_duplicate_nothing<W: Workload>() {
 }
 
 async fn primary_paused_past_its_lease_serves_no_write_or_stale_read<W: Workload>() {
-    let mut cluster = start::<W>(3).await;
+    for flags in [&[][..], &["--reads=leased"]] {
+        pause_primary::<W>(start_with::<W>(3, flags).await).await;
+    }
+}
+
+async fn pause_primary<W: Workload>(mut cluster: LoopbackCluster) {
     let mut writer = client::<W>(&cluster, 0).await;
     let mut reader = client::<W>(&cluster, 0).await;
     writer.create(0, value(0)).await.expect("acknowledged");

@@ -80,6 +80,28 @@ async fn clients_keep_writing_over_existing_connections() {
     }
 }
 
+/// With several readers, some are waiting for the standby's confirmation when the primary steps down.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_linearizable_read_fails_in_a_switchover() {
+    let mut cluster = three().await;
+    let end = Arc::new(AtomicBool::new(false));
+    let mut tasks = Vec::new();
+    for _ in 0..16 {
+        let (mut client, end) = (cluster.client(0).await, Arc::clone(&end));
+        client.get("key", None).await.expect("readable");
+        tasks.push(tokio::spawn(async move {
+            while !end.load(Ordering::Relaxed) {
+                client.get("key", None).await.expect("readable");
+            }
+        }));
+    }
+    switch_over(&mut cluster).await;
+    end.store(true, Ordering::Relaxed);
+    for task in tasks {
+        task.await.expect("every read succeeds");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn held_requests_are_served_locally_if_the_switchover_is_aborted() {
     let mut cluster = three().await;

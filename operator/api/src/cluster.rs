@@ -51,8 +51,8 @@ pub enum Durability {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum Reads {
     /// With a read lease.
-    #[default]
     Leased,
     /// With a round trip to the synchronous standby for every read.
+    #[default]
     Confirmed,
 }

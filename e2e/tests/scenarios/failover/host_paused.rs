@@ -1,7 +1,6 @@
-//! The primary's whole host is paused, and resumes after a failover. With `reads: Confirmed` no
+//! The primary's whole host is paused, and resumes after a failover. By default no
 //! read depends on a clock, so requests queued in its sockets get no stale response.
 
-use standby_e2e::database::manifest;
 use standby_e2e::error::Result;
 use standby_e2e::faults::{self, host_of};
 
@@ -12,8 +11,7 @@ const WRITES_AFTER: usize = 300;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let text = manifest("db") + "  reads: Confirmed\n";
-    let mut fixture = env.fixture_with(&text).await?;
+    let mut fixture = env.fixture().await?;
     fixture.load.tolerate_stopped_server().await?;
     fixture.mark_fault();
     let paused = faults::stop_host(host_of(cluster, &fixture.primary)?);

@@ -1,8 +1,8 @@
-//! The primary is stopped with SIGSTOP beyond every lease, and resumes after a failover. Requests
-//! queued in its sockets get neither a stale read nor an acknowledgment. The pinned clients wait
-//! long enough to observe this.
+//! A primary with `reads: Leased` is stopped with SIGSTOP beyond its lease, and resumes after a
+//! failover. Requests queued in its sockets get neither a stale read nor an acknowledgment. The pinned
+//! clients wait long enough to observe this.
 
-use standby_e2e::database::NODE_CONTAINER;
+use standby_e2e::database::{NODE_CONTAINER, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::faults;
 
@@ -12,7 +12,8 @@ use crate::runner::TestEnv;
 const WRITES_MEANWHILE: usize = 300;
 
 pub async fn run(env: &TestEnv) -> Result<()> {
-    let mut fixture = env.fixture().await?;
+    let text = manifest("db") + "  reads: Leased\n";
+    let mut fixture = env.fixture_with(&text).await?;
     fixture.load.tolerate_stopped_server().await?;
     fixture.mark_fault();
     let stopped = faults::stop_container(&env.cluster, &fixture.primary, NODE_CONTAINER)?;

@@ -149,9 +149,9 @@ pub struct StandbyClusterSpec {
     /// node is in sync. Available: the primary may acknowledge them alone.
     #[serde(default)]
     pub durability: Durability,
-    /// How the primary verifies its role before a linearizable read. Leased: a confirmation from
-    /// the synchronous standby is valid for 0.3 s. Confirmed: every read takes a round trip; use it
-    /// on virtual machines whose monotonic clock stops while they are paused.
+    /// How the primary verifies its role before a linearizable read. Confirmed: with a round trip to
+    /// the synchronous standby, which concurrent reads share. Leased: a confirmation is valid for
+    /// 0.3 s. A failover then waits that long, and a pause that stops the clocks can cause stale reads.
     #[serde(default)]
     pub reads: Reads,
     /// Failover policy and failure detection.

@@ -220,7 +220,8 @@ impl<'a> Planner<'a> {
 
     /// Commands the primary to step down (V8), but not right after a view change. The read leases
     /// that its successor granted in the previous epoch must expire first (V5), and it is better to
-    /// wait for that while writes continue.
+    /// wait for that while writes continue. The spec cannot rule such leases out, because the pods of a
+    /// rolling update may have another setting.
     fn begin_switchover(&mut self, view: &View) {
         if self.wait_for_timer(
             self.ctx.tracker.timers.in_epoch,

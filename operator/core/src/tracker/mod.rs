@@ -450,7 +450,7 @@ impl Tracker {
     ///
     /// Other Service updates would delay it most: kube-proxy applies one change at once and the
     /// next up to a second later. After a failure the priority ends once the endpoint is published,
-    /// since only the old primary's read lease is left to wait for (V5).
+    /// since at most the old primary's read lease is left to wait for (V5).
     #[must_use]
     pub fn failover_has_priority(&self, phase: Phase, now: Micros) -> bool {
         let limit = Micros::from_millis(limits::FAILOVER_PRIORITY_MS);

@@ -61,7 +61,7 @@ fn a_new_leader_builds_the_last_healthy_pod_from_the_status() {
         let mut spec = serde_yaml::from_str::<Value>(sample).expect("YAML")["spec"].take();
         spec["tls"]["serverSecret"] = json!({"name": "server"});
         spec["tls"]["clientCaSecret"] = json!({"name": "clients"});
-        spec["reads"] = json!("Confirmed");
+        spec["reads"] = json!("Leased");
         spec.as_object_mut().expect("an object").remove("replicaOf");
         let old = resource("c0ffee", &spec);
         let healthy = validated(&old, "node:1");

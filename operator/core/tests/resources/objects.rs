@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::Digest as _;
-use standby_api::{NodeRole, StandbyCluster};
+use standby_api::{NodeRole, Reads, StandbyCluster};
 use standby_core::{ClusterId, NodeId, View};
 use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};
@@ -284,7 +284,7 @@ fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
     let mut seen = BTreeSet::from([plain.clone()]);
     for more in [
         json!({ "image": "another:1" }),
-        json!({ "reads": "Confirmed" }),
+        json!({ "reads": "Leased" }),
         json!({ "imagePullPolicy": "Always" }),
         json!({ "imagePullSecrets": ["registry"] }),
         json!({ "resources": { "requests": { "cpu": "1" } } }),
@@ -333,6 +333,21 @@ fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
     }
 }
 
+/// Running pods have this hash, so another one would replace them.
+#[test]
+fn a_stored_leased_keeps_its_pod_hash_and_both_settings_get_a_flag() {
+    let with = |reads| ValidatedCluster { reads, ..minimal() };
+    assert_eq!(built_from(&with(Reads::Leased)), "1-5a4e126d0ce40edd");
+    for (reads, flag) in [
+        (Reads::Leased, "--reads=leased"),
+        (Reads::Confirmed, "--reads=confirmed"),
+    ] {
+        let pod = json!(pod::pod(&with(reads), "db-1", None));
+        let arguments = pod["spec"]["containers"][0]["args"].as_array();
+        assert!(arguments.expect("arguments").contains(&json!(flag)));
+    }
+}
+
 #[test]
 fn equivalent_quantities_give_the_same_pod_hash() {
     let limit = |memory: &str| {
@@ -351,7 +366,7 @@ fn pod_spec_is_pinned_to_the_layout_version() {
     let spec = pod::pod(&minimal(), "db-1", None).spec;
     let text = serde_json::to_vec(&spec).expect("json");
     let hash = sha2::Sha256::digest(text);
-    let start = [0xf0, 0x8b, 0x5d, 0xda, 0x95, 0x8c, 0xff, 0xc2];
+    let start = [0xf9, 0xa2, 0x39, 0xd3, 0x40, 0x88, 0x37, 0x87];
     assert_eq!((pod::LAYOUT_VERSION, &hash[..8]), (1, start.as_slice()));
     assert!(built_from(&minimal()).starts_with("1-"));
 }

@@ -80,7 +80,7 @@ impl Change {
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
     pub fn patch(self, nodes: u8) -> Option<Value> {
         Some(match self {
-            PodSettings => json!({"image": "node:2", "reads": "Confirmed"}),
+            PodSettings => json!({"image": "node:2", "reads": "Leased"}),
             BrokenImage => json!({"image": BROKEN}),
             RefusedPod => json!({"image": REFUSED}),
             UnschedulablePod => json!({"placement": {"nodeSelector": {"pool": BROKEN}}}),

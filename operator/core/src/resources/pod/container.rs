@@ -105,6 +105,10 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
         Client::ServerOnly => "server-only",
         Client::Disabled => "disabled",
     };
+    let reads = match cluster.reads {
+        Reads::Leased => "leased",
+        Reads::Confirmed => "confirmed",
+    };
     let mut arguments = vec![
         format!("--name={name}"),
         format!("--cluster-id={}", cluster.id),
@@ -116,9 +120,8 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     arguments.push(format!("--client-tls={client_tls}"));
     arguments.extend_from_slice(&cluster.interface_options.flags);
     arguments.push("--log-format=json".to_owned());
-    if cluster.reads == Reads::Confirmed {
-        arguments.push("--reads=confirmed".to_owned());
-    }
+    // Always given, because an image of 0.9.0 has another default.
+    arguments.push(format!("--reads={reads}"));
     if cluster.never_promoted {
         arguments.push("--never-promote".to_owned());
     }

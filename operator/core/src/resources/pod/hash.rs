@@ -42,7 +42,8 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
         "interface",
         unless_default(&cluster.interface, &Interface::default()),
     );
-    set("reads", unless_default(&cluster.reads, &Reads::default()));
+    // Objects store this field, so its hash must not follow the API's default.
+    set("reads", unless_default(&cluster.reads, &Reads::Leased));
     set(
         "clientTls",
         unless_default(&cluster.client_tls, &Client::default()),
