@@ -48,6 +48,8 @@ impl<W: Workload> World<W> {
             return;
         }
         process.follow = target;
+        process.follow_changes += 1;
+        process.dialing = false;
         process.redial = REDIAL_MIN;
         if let Some(session) = process.outgoing.take() {
             self.close_session(proc, session);
@@ -63,7 +65,8 @@ impl<W: Workload> World<W> {
             return;
         }
         process.dialing = true;
-        self.schedule(after, Event::Node(proc, NodeEvent::Dial));
+        let dial = NodeEvent::Dial(process.follow_changes);
+        self.schedule(after, Event::Node(proc, dial));
     }
 
     pub(super) fn dial(&mut self, proc: ProcRef) {
@@ -71,7 +74,7 @@ impl<W: Workload> World<W> {
             return;
         };
         process.dialing = false;
-        let from = process.host;
+        let (from, changes) = (process.host, process.follow_changes);
         let address = process.follow.as_ref().and_then(|target| {
             let known = process.peers.iter().find(|(name, _)| *name == target.name);
             known.map(|(_, ip)| *ip)
@@ -93,7 +96,7 @@ impl<W: Workload> World<W> {
         }
         self.schedule(
             outbound + inbound,
-            Event::Node(proc, NodeEvent::Dialed(host)),
+            Event::Node(proc, NodeEvent::Dialed(changes, host)),
         );
     }
 

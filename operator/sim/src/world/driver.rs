@@ -19,14 +19,16 @@ const CHECKPOINT_INTERVAL: Time = 30 * SECOND;
 
 impl<W: Workload> World<W> {
     pub(super) fn node_event(&mut self, proc: ProcRef, event: NodeEvent) {
-        if self.proc(proc).is_none() {
+        let Some(follow_changes) = self.proc(proc).map(|process| process.follow_changes) else {
             return;
-        }
+        };
         match event {
             NodeEvent::DiskDone => self.finish_sync(proc),
             NodeEvent::Tick(at) => self.tick(proc, at),
-            NodeEvent::Dial => self.dial(proc),
-            NodeEvent::Dialed(host) => self.dialed(proc, host),
+            NodeEvent::Dial(changes) | NodeEvent::Dialed(changes, _)
+                if changes != follow_changes => {}
+            NodeEvent::Dial(_) => self.dial(proc),
+            NodeEvent::Dialed(_, host) => self.dialed(proc, host),
             NodeEvent::SourceDialed(session) => self.source_dialed(proc, session),
             NodeEvent::SendCommit(session) => self.send_commit_index(proc, session),
             NodeEvent::ReadSnapshot(session) => self.read_snapshot(proc, session),

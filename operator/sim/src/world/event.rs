@@ -137,10 +137,10 @@ pub enum NodeEvent {
     DiskDone,
     /// The replication core's deadline has passed.
     Tick(Time),
-    /// Starts connecting to the primary.
-    Dial,
+    /// Starts connecting to the primary. Both events carry the process's `follow_changes`.
+    Dial(u32),
     /// A connection attempt to this host completes or fails.
-    Dialed(usize),
+    Dialed(u32, usize),
     /// A connection attempt to a source of the feed completes or fails.
     SourceDialed(SessionId),
     /// Sends the commit index on its own, since no entries came to carry it.

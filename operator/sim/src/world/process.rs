@@ -80,6 +80,8 @@ pub struct Process<W: Workload> {
     pub outgoing: Option<ConnId>,
     /// A connection attempt is scheduled or in progress.
     pub dialing: bool,
+    /// How often `follow` has changed. As in the node, a change cancels the connection attempt.
+    pub follow_changes: u32,
     /// The current reconnect backoff.
     pub redial: Time,
     /// The peer addresses last pushed by an operator.
@@ -207,6 +209,7 @@ impl<W: Workload> Process<W> {
             follow: None,
             outgoing: None,
             dialing: false,
+            follow_changes: 0,
             redial: 0,
             peers: durable.peers.clone(),
             waiting: VecDeque::new(),
