@@ -5,7 +5,7 @@ use crate::forward::inbox::Sender;
 use crate::forward::{Failure, Message as Forward, Ticket};
 use crate::message::Message;
 
-use super::{Mutant, Output, ReadTicket, Replica, Role, SessionId};
+use super::{Mutant, Output, Replica, Role, SessionId};
 
 /// Where requests go.
 enum Route {
@@ -27,11 +27,6 @@ impl Replica {
     /// Stops sending a command whose client is gone. It may still take effect.
     pub fn abandon_forwarded(&mut self, ticket: Ticket) {
         self.outbox.remove(ticket);
-    }
-
-    /// Drops the forwarded reads whose clients are gone.
-    pub fn retain_forwarded_reads(&mut self, is_awaited: impl Fn(ReadTicket) -> bool) {
-        self.outbox.retain_reads(is_awaited);
     }
 
     /// `None` while requests are held.

@@ -67,6 +67,14 @@ impl Replica {
         }
     }
 
+    /// Drops the reads whose clients are gone. Without a standby, they would accumulate.
+    pub fn retain_reads(&mut self, is_awaited: impl Fn(ReadTicket) -> bool) {
+        if let Role::Primary(primary) = &mut self.role {
+            primary.reads.retain(|ticket, _| is_awaited(*ticket));
+        }
+        self.outbox.retain_reads(is_awaited);
+    }
+
     /// Sends a heartbeat to each grantor whose reply a read needs, unless it still owes one.
     pub(super) fn confirm_reads(&mut self) {
         let Role::Primary(primary) = &mut self.role else {

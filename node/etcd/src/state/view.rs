@@ -223,8 +223,8 @@ impl ReadView {
         Ok(&self.shared)
     }
 
-    /// Returns the first revision after `after` that changed a key of the range, or the current one
-    /// if that history is compacted. The revision is committed, but may not be readable yet.
+    /// Returns the first revision after `after` that changed a key of the range, or the compacted one
+    /// if that history is gone. The revision is committed, but may not be readable yet.
     pub(crate) fn next_change(
         &self,
         key: &[u8],
@@ -233,7 +233,7 @@ impl ReadView {
     ) -> Result<Option<i64>, EtcdError> {
         let core = self.readable()?;
         if after < core.compacted {
-            return Ok(Some(core.readable));
+            return Ok(Some(core.compacted));
         }
         Ok((core.index).first_change(KeyRange::new(key, range_end), after + 1))
     }

@@ -150,6 +150,9 @@ impl<O: Send + 'static> Driver<O> {
         self.prune_due = now.plus(Micros::from_millis(PRUNE_EVERY_MS));
         self.reads.retain(|_, reply| !reply.is_closed());
         self.forwarded_reads.retain(|_, reply| !reply.is_closed());
+        let maps = [&self.reads, &self.forwarded_reads];
+        let is_awaited = |ticket| maps.iter().any(|reads| reads.contains_key(&ticket));
+        self.parts.replica.retain_reads(is_awaited);
         self.prune_forwarded();
         self.parts.proposals.prune_abandoned();
         self.parts.shared.clients.ordered.prune_abandoned();

@@ -157,7 +157,7 @@ impl<O: Send + 'static> Driver<O> {
         Some(last)
     }
 
-    /// Stops forwarding the requests whose clients are gone.
+    /// Stops forwarding the commands whose clients are gone.
     pub(super) fn prune_forwarded(&mut self) {
         let replica = &mut self.parts.replica;
         self.forwarding.waiting.retain(|ticket, reply| {
@@ -167,6 +167,5 @@ impl<O: Send + 'static> Driver<O> {
             }
             !is_gone
         });
-        replica.retain_forwarded_reads(|ticket| self.forwarded_reads.contains_key(&ticket));
     }
 }

@@ -234,8 +234,7 @@ fn read_is_repeated_after_a_reconnect_and_ignores_the_earlier_answer() {
     let mut node = follower();
     node.step(Input::ForwardRead(ReadTicket(1)));
     node.step(Input::ForwardRead(ReadTicket(2)));
-    node.replica
-        .retain_forwarded_reads(|ticket| ticket != ReadTicket(1));
+    node.replica.retain_reads(|ticket| ticket != ReadTicket(1));
     node.step(Input::Closed(SessionId(PRIMARY)));
     let outputs = node.welcomed(10, 2, at(2, 2));
     assert!(outputs.contains(&read_request(10, 2)), "{outputs:?}");

@@ -220,3 +220,13 @@ fn pending_reads_survive_an_epoch_change_with_the_same_primary() {
     let outputs = node.adopt(&paired(3, "a", &["c"]));
     assert!(!outputs.contains(&Output::ReadRefused(ReadTicket(1))));
 }
+
+#[test]
+fn abandoned_reads_are_dropped_while_they_await_their_proof() {
+    let mut node = leasing_primary();
+    node.after(1_000);
+    let asked = node.step(Input::Read(ReadTicket(1)));
+    node.step(Input::Read(ReadTicket(2)));
+    node.replica.retain_reads(|ticket| ticket == ReadTicket(2));
+    assert_eq!(ready_in(&confirm(&mut node, &asked)), [2]);
+}

@@ -176,6 +176,17 @@ fn history_read_takes_only_the_matching_changes() {
 }
 
 #[test]
+fn next_change_skips_nothing_after_a_compaction() {
+    let (mut m, _) = machine();
+    m.compact(4).unwrap();
+    for value in ["5", "6"] {
+        m.put(put("b", value)).unwrap();
+    }
+    let next = |after| m.state.view().next_change(b"b", b"", after).unwrap();
+    assert_eq!([3, 4, 5, 6].map(next), [Some(4), Some(5), Some(6), None]);
+}
+
+#[test]
 fn history_read_counts_what_its_events_take_on_the_wire() {
     use prost::Message as _;
     let mut m = Machine::new();
