@@ -8,6 +8,9 @@
 //!
 //! Relays have no connection to the operator. So nodes also pass on which relays lack CPU, and which of
 //! those may be bypassed.
+//!
+//! The operator names the hosts whose relay has returned, because any pod could send a byte to the
+//! probe port.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;

@@ -11,6 +11,8 @@
 //! The copy therefore assumes no order. Each page continues after the last key of the previous
 //! page, and a key is identified by its revision, which is unique in kine. The result is then
 //! checked against kine's counts and against a second listing.
+//!
+//! Keys that start with a byte above `0x7e` cannot be listed.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;

@@ -1,4 +1,7 @@
 //! Chooses the mirror's next step from the operator's goal and the cluster's record, without I/O.
+//!
+//! The plugin's automatic abort sends `CANCEL`, which leaves `FROZEN` only once the source answers.
+//! An explicit abort is committed at once, because the user may then disarm the alarm unseen.
 
 use standby_control::v1::{MirrorConfig, MirrorGoal};
 use standby_etcd::pb::mirrorpb::{Mirroring, Stage, Transition};

@@ -1,4 +1,7 @@
 //! One client connection: held until a node answers, and then relayed to it.
+//!
+//! No byte is passed on until the primary has answered a ping that was sent after the connect.
+//! Until then, the connection can move to another node without the client noticing.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;

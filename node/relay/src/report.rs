@@ -2,6 +2,9 @@
 //!
 //! A relay opens a role stream: it sends [`PING`] bytes, and the node sends a [`Report`] as a line of
 //! JSON for each, and whenever its role changes. A node takes a byte that it does not know for a ping.
+//!
+//! Pod addresses are reused and DNS answers are cached, so a report carries the cluster's ID and
+//! the peers' addresses.
 
 use std::net::IpAddr;
 

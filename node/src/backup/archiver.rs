@@ -1,6 +1,9 @@
 //! The `archive` command: a subscriber of the feed that uploads what it receives. Three tasks share
 //! one [`Progress`]: [`log`] archives entries, [`base`] takes base backups, and [`upkeep`] lists the
 //! archive and deletes from it. Each retries forever, and reports why it fails (B2).
+//!
+//! It subscribes as the site `archiver.backup`. That certificate comes from the feed CA, and the
+//! one of its control port is valid only for a server, so neither opens another port of a node.
 
 mod base;
 mod control;

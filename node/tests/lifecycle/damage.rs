@@ -1,4 +1,14 @@
 //! Damages a random file of a volume.
+//!
+//! Every read must then be right, or fail and name the damage.
+//!
+//! - A node with an intact peer becomes whole after restarts. Its volume is replaced only after a
+//!   finding of the scrub, or an error that advises `repair`.
+//! - A sole copy serves every entry that the damage did not touch, through a base backup, a resync,
+//!   an export, a pack and a scrub. Only while a file of its engine is damaged may copies of it
+//!   fail.
+//! - A sole copy that does not start is salvaged. After a damaged log, it holds an earlier state.
+//!   After a damaged engine, it lacks only what the salvage has named.
 
 use std::fmt;
 use std::fs::{self, File};

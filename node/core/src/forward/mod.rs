@@ -5,6 +5,20 @@
 //! command is sent for one epoch, and the primary appends it in that epoch or never. The node
 //! recognizes the command in its own log by its [`origin`]. Once it has committed an entry of a
 //! later epoch, a command that it has not seen can never commit (V6), and is sent again.
+//!
+//! What else happens to a command in flight:
+//!
+//! - If the connection breaks, it is sent again after the handshake. The primary remembers each
+//!   run's highest sequence number, and drops what it has had. Memory suffices, because a restarted
+//!   primary has a new epoch (V3).
+//! - If the node installs a snapshot, it fails with an unknown outcome, because a snapshot has no
+//!   origins.
+//! - If the primary is overloaded or its disk is full, it is refused. If the refusal is lost with
+//!   the connection, it times out, and is not sent again.
+//!
+//! The commands in flight are bounded, because they share a connection with the node's
+//! acknowledgements. The primary sends its commit index at once to a standby that has some. Other
+//! followers get an entry only when it is committed, and must sync it before they apply it.
 
 pub(crate) mod inbox;
 pub(crate) mod limits;

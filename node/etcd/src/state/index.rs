@@ -3,6 +3,9 @@
 //!
 //! A read at a revision ignores later ones, so the index may run ahead of the readable revision
 //! while a group is applied.
+//!
+//! A key's only put and its deletion fit in one entry, so deleting needs no memory. Memory is
+//! charged by key length and number of versions, so that all nodes agree.
 
 mod batch;
 mod capacity;

@@ -1,5 +1,18 @@
 //! Crash recovery: finds the live segments and the end of the log, and distinguishes a torn tail
 //! from corruption. It only reads; the writer then changes the files.
+//!
+//! 1. A newest segment without a valid header or frame was never started, and becomes a spare. It
+//!    is corruption if no segment reaches the sync mark's number, or if none is left although a
+//!    view was stored.
+//! 2. A segment is superseded if a later one has the same or a lower base, or resets the log.
+//! 3. Each remaining segment must continue the previous one, with consecutive indexes and
+//!    non-decreasing epochs. A bad frame in any but the newest is corruption.
+//! 4. The newest segment is read up to its first bad frame. The rest is scanned for valid frames,
+//!    because blocks reach the disk in any order. If a valid frame or either mark proves that the
+//!    bad frame was durable, or the file is too short, that is corruption. Otherwise any remaining
+//!    frames are a torn tail, which is truncated.
+//! 5. The header and the frames not proven durable are rewritten and synced. After a failed sync,
+//!    the page cache may show data that never reached the disk.
 
 pub(super) mod salvage;
 

@@ -8,6 +8,9 @@
 //! - A repair without the node's blob directory is refused, and few repairs give up.
 //!
 //! `DAMAGE_SEEDS`, such as `0..1000` or `7,19`, chooses other seeds for each interface.
+//!
+//! A log that is damaged together with its sync mark can look like that of an older volume. The
+//! model then accepts any acknowledged state from the mark on.
 
 mod examples;
 

@@ -3,6 +3,9 @@
 //! Whatever it does not list is a *leftover*. After a crash, the log has all of that. But if the index
 //! is older than the files, as in a copy of a running node, the leftovers may be the only copy of the
 //! data. So nothing is changed before everything has been compared.
+//!
+//! The only copy starts despite a short or missing record file, unless another one is unlisted,
+//! because a pack may have moved the records there.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -2,6 +2,8 @@
 //!
 //! Without `spec.bootstrap`, the pod looks at the cluster's own archive (`backup.onCreate`). If it
 //! finds none, that is recorded in the status, and only the stored record lets the cluster start empty.
+//!
+//! An init container would not do, because it runs again whenever the node's pod restarts.
 
 use jiff::SignedDuration;
 use standby_api::backup::{CONDITION_RESTORED, RestoreFallback};

@@ -1,5 +1,7 @@
 //! A bucket in memory behind the XML API of S3 and GCS, with faults that real servers do not produce
 //! on demand. It checks no signature.
+//!
+//! GCS has only this mock, because fake-gcs-server refuses the XML API's plain `PUT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
