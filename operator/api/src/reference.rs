@@ -1,4 +1,4 @@
-//! Renders the CRD schemas as the Markdown API reference.
+//! Renders the schema of a cluster's spec as the Markdown API reference.
 
 use serde_json::Value;
 
@@ -10,9 +10,18 @@ const INTRODUCTION: &str = "\
 
 # API reference
 
-The fields of Standby's two custom resources; `kubectl explain` shows the same descriptions. Conditions and Events
-are in the [status reference](status.md), terms in the [glossary](../glossary.md), and rules such as V10 in the
-[protocol](../dev/protocol.md).
+`kubectl explain` shows the same descriptions. [Concepts](../concepts.md) defines the terms.
+";
+
+/// Follows the spec's tables, and says where to find the fields that only the operator writes.
+const OTHER_FIELDS: &str = "\
+### StandbyCluster status
+
+`kubectl explain sbc.status` describes the fields, and the [status reference](status.md) the conditions and Events.
+
+## StandbyView
+
+Only the operator writes a cluster's view. Its short name is `sbv`, and `kubectl explain sbv.spec` describes it.
 ";
 
 /// The sections of a cluster's spec, each with its top-level fields in the order of their importance.
@@ -56,34 +65,27 @@ const SPEC_SECTIONS: [(&str, &[&str]); 12] = [
     ("Other sites", &["feed", "replicaOf"]),
 ];
 
-/// Renders the page: for each CRD, the tables of its spec and its status.
+/// Renders the page from the CRD of `StandbyCluster`, which is one of `definitions`.
 pub(crate) fn render(definitions: &[Value]) -> String {
+    let kind = "StandbyCluster";
+    let definition = definitions
+        .iter()
+        .find(|definition| definition["spec"]["names"]["kind"] == kind)
+        .expect("the cluster's CRD is among the definitions");
+    let version = &definition["spec"]["versions"][0];
+    let schema = &version["schema"]["openAPIV3Schema"];
+    let fields = without_repeated_groups(&flatten(&schema["properties"]["spec"]));
     let mut lines = vec![INTRODUCTION.to_owned()];
-    for definition in definitions {
-        let names = &definition["spec"]["names"];
-        let version = &definition["spec"]["versions"][0];
-        let schema = &version["schema"]["openAPIV3Schema"];
-        let kind = text(&names["kind"]);
-        lines.push(format!(
-            "## {kind}\n\n`{}/{}`, short name `{}`.\n{}\n",
-            text(&definition["spec"]["group"]),
-            text(&version["name"]),
-            text(&names["shortNames"][0]),
-            text(&schema["description"]),
-        ));
-        for section in ["spec", "status"] {
-            let fields = without_repeated_groups(&flatten(&schema["properties"][section]));
-            if fields.is_empty() {
-                continue;
-            }
-            lines.push(format!("### {kind} {section}\n"));
-            if (kind, section) == ("StandbyCluster", "spec") {
-                lines.extend(spec_sections(&fields));
-            } else {
-                lines.extend(table(&fields, section == "spec"));
-            }
-        }
-    }
+    lines.push(format!(
+        "## {kind}\n\n`{}/{}`, short name `{}`.\n{}\n",
+        text(&definition["spec"]["group"]),
+        text(&version["name"]),
+        text(&definition["spec"]["names"]["shortNames"][0]),
+        text(&schema["description"]),
+    ));
+    lines.push(format!("### {kind} spec\n"));
+    lines.extend(spec_sections(&fields));
+    lines.push(OTHER_FIELDS.to_owned());
     lines.join("\n")
 }
 
@@ -98,7 +100,7 @@ fn spec_sections(fields: &[Field]) -> Vec<String> {
         }
         listed += rows.len();
         lines.push(format!("#### {title}\n"));
-        lines.extend(table(&rows, true));
+        lines.extend(table(&rows));
     }
     assert_eq!(
         listed,
@@ -111,7 +113,7 @@ fn spec_sections(fields: &[Field]) -> Vec<String> {
 /// One row of a table.
 #[derive(Clone, PartialEq)]
 struct Field {
-    /// Dotted path below `spec` or `status`, with `[]` after a list.
+    /// Dotted path below `spec`, with `[]` after a list.
     path: String,
     type_name: String,
     default: String,
@@ -121,7 +123,7 @@ struct Field {
 }
 
 /// Returns the documented properties of `object`, depth first. The properties inside upstream
-/// types (conditions, tolerations) have no description and are skipped.
+/// types, such as tolerations, have no description and are skipped.
 fn flatten(object: &Value) -> Vec<Field> {
     let required = object["required"].as_array();
     let is_required =
@@ -183,13 +185,9 @@ fn without_repeated_groups(fields: &[Field]) -> Vec<Field> {
     kept
 }
 
-fn table(fields: &[Field], with_defaults: bool) -> Vec<String> {
+fn table(fields: &[Field]) -> Vec<String> {
     let row = |field: &str, kind: &str, default: &str, description: &str| {
-        if with_defaults {
-            format!("| {field} | {kind} | {default} | {description} |")
-        } else {
-            format!("| {field} | {kind} | {description} |")
-        }
+        format!("| {field} | {kind} | {default} | {description} |")
     };
     let mut rows = vec![
         row("Field", "Type", "Default", "Description"),

@@ -175,8 +175,8 @@ pub struct Closed {
 #[serde(rename_all = "camelCase")]
 pub struct Consent {
     /// acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a
-    /// view object that was lost or restored from a backup (V10), or continue the history of
-    /// another site.
+    /// view object that was lost or restored from a backup, or continue the history of another
+    /// site.
     pub kind: ConsentKind,
     /// The epoch that the approval is valid for.
     #[schemars(range(min = 1))]

@@ -32,7 +32,7 @@ pub struct EtcdOptions {
     pub quota_backend_bytes: Option<i64>,
     /// History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h;
     /// 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted
-    /// only when the quota is nearly reached.
+    /// once the database takes 75 % of the quota.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+(d|([.][0-9]+)?(h|m|s|ms)))+$')").message(Message::Expression(
@@ -63,8 +63,9 @@ pub struct EtcdOptions {
     /// leaves it enabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<EtcdAuth>,
-    /// What each user without the root role may store, with its history, such as 400Mi. From 1Mi
-    /// to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
+    /// What each tenant, an etcd user without the root role, may store with its history, such as
+    /// 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it
+    /// deletes nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0").message(Message::Expression(

@@ -13,15 +13,15 @@ use super::Resources;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct ServiceOptions {
-    /// Includes the synchronous standby in the read-only Service. Off by default so that reads
-    /// cannot slow down writes; the Service then falls back to the primary while there is no
-    /// replica.
+    /// Counts the synchronous standbys among the read replicas of the Service NAME-ro. Off by
+    /// default so that reads cannot slow down writes.
     #[serde(default)]
     pub read_only_from_synchronous: bool,
     /// The Service NAME-rw, which routes to the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_write: Option<ServiceTemplate>,
-    /// The Service NAME-ro, which routes to the read replicas.
+    /// The Service NAME-ro, which routes to the read replicas. While none is readable, it routes
+    /// to the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_only: Option<ServiceTemplate>,
     /// The Service NAME-r, which routes to every readable node.
