@@ -54,12 +54,12 @@ jobs:
         run: |
           GOBIN="$RUNNER_TEMP/bin" go install sigs.k8s.io/kind@v0.33.0
           echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
-      - name: Run the README's commands, from the installation to the failover
+      - name: Run the quickstart's commands, from the installation to the failover
         shell: bash
         run: |
-          awk '/^## Install it/ { on = 1 } /^## What you get/ { on = 0 }
-               /^```/ { code = ($0 == "```sh"); next } on && code' README.md > "$RUNNER_TEMP/readme.sh"
-          bash -eux "$RUNNER_TEMP/readme.sh" | tee "$RUNNER_TEMP/output"
+          awk '/^## Install$/ { on = 1 } /^## Install the plugin/ { on = 0 }
+               /^```/ { code = ($0 == "```sh"); next } on && code' docs/quickstart.md > "$RUNNER_TEMP/quickstart.sh"
+          bash -eux "$RUNNER_TEMP/quickstart.sh" | tee "$RUNNER_TEMP/output"
       - name: Check that PRIMARY changed, and that the key was read
         run: |
           primaries=$(grep '^db ' "$RUNNER_TEMP/output" | awk '{ print $(NF - 4) }' | sort -u | wc -l)

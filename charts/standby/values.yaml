@@ -98,7 +98,7 @@ rbac:
   aggregate: true
 
 # CPU and memory of each operator replica. The requests suit up to 50 clusters, and the memory limit
-# up to 500. docs/sizing.md has the values for more.
+# up to 500. docs/production.md has the values for more.
 resources:
   requests:
     cpu: 50m

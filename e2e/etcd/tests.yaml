@@ -2,7 +2,7 @@
 # under `exceptions` or `notApplicable`, and fails if a name here matches no test.
 
 # Tests of features that Standby has, which it cannot pass. They count as skipped.
-# docs/reference/etcd-conformance.md must list them.
+# docs/reference/etcd-compatibility.md must list them.
 exceptions:
   - reason: expects NOSPACE to last until it is disarmed, but Standby clears it once space is free
     tests:

@@ -51,3 +51,6 @@ pub fn python_clients() -> Result<Venv> {
     Venv::get("etcd-clients", requirements)
         .map_err(|error| Error::Machine(format!("Python packages: {error}")))
 }
+
+#[cfg(test)]
+mod tests;

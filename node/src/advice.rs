@@ -44,7 +44,7 @@ pub(crate) fn for_missing_identity(dir: &Path) -> String {
         // The database file alone may lack the latest writes, which only etcd's log has.
         "it holds etcd's data, which a node cannot serve in place. Start that etcd, and copy its data \
          into a new directory with `standby-node import URL --data-dir NEW` (see \
-         docs/reference/etcd-migration.md)"
+         docs/migrating-from-etcd.md)"
             .to_owned()
     } else if Volume::exists(dir) {
         SALVAGE_ADVICE.to_owned()

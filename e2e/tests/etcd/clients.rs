@@ -103,24 +103,14 @@ impl Example {
     }
 }
 
-async fn run_go(heading: &str) -> Result<()> {
-    let example = Example::prepare(heading, "main.go").await?;
-    let mut go = example.command("go", &["run", "-trimpath"]);
-    go.current_dir(repository().join("e2e/go/etcd"))
-        .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")]);
-    example.run(go).await
-}
-
 #[tokio::test]
 #[ignore = "compiles the client; runs with --full"]
 async fn go_example_writes() -> Result<()> {
-    Box::pin(run_go("Go")).await
-}
-
-#[tokio::test]
-#[ignore = "compiles the client; runs with --full"]
-async fn tuned_go_example_writes() -> Result<()> {
-    Box::pin(run_go("Go, tuned")).await
+    let example = Example::prepare("Go", "main.go").await?;
+    let mut go = example.command("go", &["run", "-trimpath"]);
+    go.current_dir(repository().join("e2e/go/etcd"))
+        .envs([("CGO_ENABLED", "0"), ("GOWORK", "off")]);
+    Box::pin(example.run(go)).await
 }
 
 #[tokio::test]

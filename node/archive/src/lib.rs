@@ -2,7 +2,7 @@
 //!
 //! [`Batch`], [`Progress`], [`Catalog`], [`target`], [`time`] and [`retention`] make the decisions,
 //! without I/O. [`Store`] and [`Archive`] read and write the objects, and [`replay`] restores them.
-//! Comments cite the rules B1 to B10 of `docs/dev/backups.md`.
+//! Comments cite the rules B1 to B10 of `docs/dev/protocol.md`.
 
 #![forbid(unsafe_code)]
 

@@ -1,5 +1,5 @@
 //! Moves a running etcd, the source, into a cluster: [`Bootstrap`] copies it, and [`Mirror`] follows
-//! it and cuts over. Comments cite the rules M1 to M5 of `docs/dev/mirror.md`.
+//! it and cuts over. Comments cite the rules M1 to M5 of `docs/dev/protocol.md`.
 
 #![forbid(unsafe_code)]
 

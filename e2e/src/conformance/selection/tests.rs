@@ -35,7 +35,7 @@ fn unknown_and_repeated_names_are_rejected() {
 
 #[test]
 fn the_manual_lists_every_exception() {
-    let page = repository().join("docs/reference/etcd-conformance.md");
+    let page = repository().join("docs/reference/etcd-compatibility.md");
     let page = std::fs::read_to_string(page).expect("the page exists");
     let selection = Selection::read().expect("the selection is valid");
     for test in selection.exceptions.iter().flat_map(|group| &group.tests) {

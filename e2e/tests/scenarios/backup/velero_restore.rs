@@ -23,7 +23,7 @@ use crate::support::velero::Velero;
 /// Allows for compiling Velero.
 pub const TIMEOUT: Duration = Duration::from_mins(45);
 
-const PAGE: &str = "reference/velero.md";
+const PAGE: &str = "backup.md";
 const WAIT_CONTAINER: &str = "restore-wait";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
@@ -54,11 +54,11 @@ async fn back_up_and_restore(env: &TestEnv, velero: &Velero<'_>) -> Result<()> {
     })?;
     records.write(&before, 100).await?;
 
-    run_example(env, velero, &manual::example(PAGE, "Back up")?).await?;
+    run_example(env, velero, &manual::example(PAGE, "Back up with Velero")?).await?;
     expect_completed(velero, "backups").await?;
     delete_namespace(env).await?;
 
-    let [rules, restore] = <[String; 2]>::try_from(manual::examples(PAGE, "Restore")?)
+    let [rules, restore] = <[String; 2]>::try_from(manual::examples(PAGE, "Restore with Velero")?)
         .map_err(|found| Error::Unexpected(format!("{PAGE} restores with {found:?}")))?;
     velero.save("unpin.yaml", &(rules + &outdating_rule(&outdated)))?;
     run_example(env, velero, &restore).await?;

@@ -106,7 +106,7 @@ async fn start(env: &TestEnv) -> Result<Database<'_>> {
     })
     .await?;
 
-    let example = manual::example("reference/security.md", "cert-manager")?;
+    let example = manual::example("security.md", "cert-manager")?;
     let example = example.replace(".shop.", &format!(".{}.", env.namespace));
     let application = example.rsplit("---\n").next().unwrap_or_default();
     let reader = application.replace(WRITER, READER);

@@ -52,7 +52,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     wanted["relay"] = serde_json::json!({"fallback": "Direct"});
     expect(&wanted, "an upgrade with the default relay").await?;
 
-    let commands = example("cluster-chart.md", "Deleting the cluster")?;
+    let commands = example("production.md", "Deleting the cluster")?;
     let mut commands = commands.lines();
     helm(commands.next().unwrap_or_default()).await?;
     let mut found = spec().await?;

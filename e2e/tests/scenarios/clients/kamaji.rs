@@ -126,7 +126,7 @@ async fn move_in(
         "kubectl create configmap kept --from-literal=store=etcd",
     )
     .await?;
-    let command = example("etcd-recipes.md", "Kamaji")?.replace("TENANT", "green");
+    let command = example("shared-store.md", "Kamaji")?.replace("TENANT", "green");
     kamaji.shell(&(command + FINISH_MIGRATION)).await?;
     kamaji.wait_for_tenant("green", "db").await?;
     kamaji.shell("kubectl delete pod kamaji-etcd").await?;

@@ -1,4 +1,4 @@
-//! A client with default settings writes from the labeled pod of `docs/reference/relay.md`, and no relay runs
+//! A client with default settings writes from the labeled pod of `docs/relay.md`, and no relay runs
 //! on any host. It leaves a silent host and a stopped primary, and loses no request to jitter, pauses
 //! or, with etcd, a switchover.
 

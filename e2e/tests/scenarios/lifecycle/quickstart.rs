@@ -159,7 +159,7 @@ async fn check_prose(shell: &mut Shell, heading: &str, output: &str) -> Result<(
             .all(|check| output.contains(&format!("passed   {check}"))),
         "Rewind" => output.ends_with(BOTH_KEYS),
         "Back up" => Regex::new(r"RESTORABLE-FROM.*\n\d")?.is_match(output),
-        "Write" | "Install the plugin" | "Restore" | "Clean up" => true,
+        "Write" | "Install the plugin" | "Restore" | "Clean up" | "Demos" => true,
         _ => return Err(Error::Unexpected(format!("no check for `## {heading}`"))),
     };
     ensure(holds, || format!("`## {heading}` printed:\n{output}"))

@@ -18,7 +18,7 @@ use crate::support::backups::wait_for;
 use crate::support::cert_manager;
 use crate::support::kamaji::{ETCD_RELEASE, Kamaji, etcd_chart, expect_served, with_kamaji};
 
-const PAGE: &str = "etcd-recipes.md";
+const PAGE: &str = "shared-store.md";
 const VERSION: &str = "kubectl get configmap kept -o 'jsonpath={.metadata.resourceVersion}'";
 
 pub async fn run(env: &TestEnv) -> Result<()> {

@@ -73,7 +73,7 @@ pub async fn start_on_etcd(
 }
 
 pub async fn pause(patroni: &Patroni, source: &Source) -> Result<()> {
-    let line = command("etcd-recipes.md", "Patroni", "patronictl pause")?;
+    let line = command("migrating-from-etcd.md", "Patroni", "patronictl pause")?;
     patroni.control(&source.application, &line).await?;
     // `--wait` gives up after one `loop_wait`, which is short here.
     wait_for_pause(&source.client().await?, true).await
@@ -81,7 +81,7 @@ pub async fn pause(patroni: &Patroni, source: &Source) -> Result<()> {
 
 pub async fn resume(patroni: &Patroni, application: &Application, store: &Client) -> Result<()> {
     patroni.wait_for_both(application).await?;
-    let line = command("etcd-recipes.md", "Patroni", "patronictl resume")?;
+    let line = command("migrating-from-etcd.md", "Patroni", "patronictl resume")?;
     patroni.control(application, &line).await?;
     wait_for_pause(store, false).await
 }

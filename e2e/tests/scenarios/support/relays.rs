@@ -138,8 +138,7 @@ pub async fn wait_for_message(db: &Database<'_>, parts: &[&str]) -> Result<()> {
 
 /// The manual's labeled pod `app`, for `host`. Its namespace may enforce the restricted standard.
 pub fn labeled_pod(namespace: &str, host: Host) -> Result<serde_json::Value> {
-    let mut pod: serde_json::Value =
-        serde_yaml::from_str(&example("reference/relay.md", "As a sidecar")?)?;
+    let mut pod: serde_json::Value = serde_yaml::from_str(&example("relay.md", "As a sidecar")?)?;
     pod["metadata"]["namespace"] = namespace.into();
     pod["spec"]["nodeName"] = host.node().into();
     pod["spec"]["terminationGracePeriodSeconds"] = 1.into();

@@ -33,8 +33,8 @@ pub struct EtcdOptions {
     pub tenant_quota_bytes: Option<u64>,
 
     /// Compact history older than this: milliseconds or a duration such as 1h, at least 1m. 0 leaves
-    /// compaction to clients. Default: compact only when the quota is nearly reached, or 0 with
-    /// --standalone.
+    /// compaction to clients. Default: compact once the database takes 75 % of the quota, or 0
+    /// with --standalone.
     #[arg(long, env = "STANDBY_AUTO_COMPACTION_RETENTION_MS", value_name = "MS", value_parser = retention_ms)]
     pub auto_compaction_retention_ms: Option<u64>,
 

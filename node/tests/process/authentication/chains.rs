@@ -32,7 +32,7 @@ use super::TIMEOUT;
 use crate::zeo::standalone::start_as;
 
 const HOST: &str = "127.0.0.1";
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/security.md");
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/security.md");
 
 /// The files `tls.crt`, `tls.key` and `ca.crt` of a server that trusts the roots of all chains.
 struct Fixture {

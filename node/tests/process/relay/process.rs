@@ -60,7 +60,7 @@ async fn docs_list_exactly_the_relays_metrics_and_all_its_flags() {
             .map(str::to_owned)
             .collect()
     };
-    let docs = include_str!("../../../../docs/reference/relay.md");
+    let docs = include_str!("../../../../docs/relay.md");
     let metrics = relay_without_nodes(&[]).await.get("/metrics").await;
     let metrics = words(&metrics.expect("answered"), "standby_relay_");
     assert_eq!(metrics, words(docs, "standby_relay_"));

@@ -34,9 +34,8 @@ fn permille(limit: u64) -> [u64; 3] {
     .map(|bytes| bytes * 1_000 / limit)
 }
 
-/// `docs/reference/zeo-compatibility.md` gives these sums, and says which are overcommitted.
 #[test]
-fn the_shares_add_up_to_the_documented_sums() {
+fn the_shares_add_up_to_the_intended_sums() {
     assert_eq!(permille(MEMORY_MIN_BYTES), [893, 312, 1_625]);
     assert_eq!(permille(1 << 30), [893, 312, 3_625]);
     assert_eq!(permille(64 << 30), [878, 312, 69]);

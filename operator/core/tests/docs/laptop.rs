@@ -23,12 +23,12 @@ fn commands(page: &str, first: &str, end: &str) -> String {
         .collect()
 }
 
-/// The workflow runs the README's commands on kind, and an e2e test runs the quickstart's.
+/// The workflow runs the quickstart's first commands on kind, and an e2e test runs all of them.
 #[test]
 fn the_quickstart_begins_with_the_readmes_commands() {
     assert_eq!(
-        commands(README, "Install it", "What you get"),
-        commands(QUICKSTART, "Install", "Install the plugin")
+        commands(README, "Install it", "Limits"),
+        commands(QUICKSTART, "Install", "Write")
     );
 }
 

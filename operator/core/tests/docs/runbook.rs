@@ -1,5 +1,5 @@
-//! Checks that the runbook's section of each critical alert has an action for every reason that can
-//! raise it.
+//! Checks that the runbook's section of each critical alert has a command, and that the status
+//! reference has an action for every reason that can raise it.
 //!
 //! The alert rules say which condition is critical, and which of its reasons are exempt. The
 //! function `conditions_of` says which conditions report a problem with each reason. It matches every
@@ -17,6 +17,7 @@ use standby_operator_core::model::PhaseExt;
 
 const RULES: &str = include_str!("../../../../charts/standby/files/alerts.yaml");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
+const STATUS: &str = include_str!("../../../../docs/reference/status.md");
 
 /// The conditions that report a problem with `reason`, apart from `Ready` repeating another's.
 fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
@@ -145,7 +146,7 @@ fn is_action_for(reason: &str, row: &str) -> bool {
 }
 
 #[test]
-fn every_reason_behind_a_critical_alert_has_an_action_in_its_section() {
+fn every_reason_behind_a_critical_alert_has_an_action() {
     let file: Value = serde_yaml::from_str(RULES).unwrap();
     let groups = file["groups"].as_array().unwrap().iter();
     let rules = groups.flat_map(|group| group["rules"].as_array().unwrap());
@@ -157,7 +158,7 @@ fn every_reason_behind_a_critical_alert_has_an_action_in_its_section() {
         assert!(has_command, "the section {alert} has no command");
         let mut reasons = reasons_behind(rule["expr"].as_str().unwrap());
         checked += reasons.len();
-        reasons.retain(|reason| !section.iter().any(|row| is_action_for(reason, row)));
+        reasons.retain(|reason| !STATUS.lines().any(|row| is_action_for(reason, row)));
         assert!(reasons.is_empty(), "{alert} has no action for {reasons:?}");
     }
     assert!(checked > 50, "the rules yielded only {checked} reasons");

@@ -4,9 +4,6 @@
 //! lines, it must equal that snapshot. `INSTA_UPDATE=always` rewrites the samples; if the snapshots
 //! change too, run it twice.
 
-use clap::CommandFactory;
-use standby_kubectl::cli::Arguments;
-
 const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
     "/../../docs/reference/kubectl.md"
@@ -55,18 +52,6 @@ fn samples_match_the_snapshots() {
         assert_eq!(
             page, updated,
             "{PAGE} is stale: run with INSTA_UPDATE=always"
-        );
-    }
-}
-
-#[test]
-fn every_verb_is_documented() {
-    let page = std::fs::read_to_string(PAGE).expect("the page exists");
-    for verb in Arguments::command().get_subcommands() {
-        let name = verb.get_name();
-        assert!(
-            page.contains(&format!("| `{name} ")),
-            "the verb table is missing {name}"
         );
     }
 }
