@@ -224,6 +224,11 @@ async fn most_changed_objects(nodes: &mut Nodes) -> Result<()> {
         let call = |client: &mut Client, oid, id| client.one_way(method, (oid, tid, id));
         change_all(&mut client, count, call).await.context(method)?;
     }
+    // An undone object counts twice.
+    let refusal = undo(&mut client, 0, 1).await.err().context("no refusal")?;
+    let refusal = format!("{refusal:#}");
+    ensure!(refusal.contains("memory limit allows no"), "{refusal}");
+    change_all(&mut client, count / 2, restore).await?;
     undo(&mut client, 0, 1).await?;
     nodes.run_jobs().await?;
     pack(&mut connect(nodes).await?).await?;

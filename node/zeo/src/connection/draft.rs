@@ -142,8 +142,10 @@ impl Draft {
     /// transactions could wait for each other's memory.
     pub(super) fn reserve_index(&mut self) -> Outcome {
         let objects = self.transaction.objects();
-        // Every node also keeps each blob's stage in memory.
-        let bytes = (objects + self.transaction.staged_blobs()) * TRANSACTION_OBJECT_BYTES;
+        // Every node also keeps each blob's stage in memory, and the vote's reply lists each object
+        // that is undone or merged.
+        let entries = objects + self.transaction.staged_blobs() + self.resolved.len();
+        let bytes = entries * TRANSACTION_OBJECT_BYTES;
         let reserved = self.memory.reserve_objects(&mut self.index, bytes);
         reserved.map_err(|refused| {
             Failure::Raise(match refused {
