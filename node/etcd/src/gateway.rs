@@ -106,9 +106,9 @@ impl Gateway {
         let message = message.ok_or_else(|| Status::internal("standby: the call has no result"))?;
         // The status follows the message.
         responses.next().await?;
-        // A write has happened by now, so only a range may still be refused.
+        // A write has happened by now, so only a read may still be refused.
         let needed = message.len() + encode::estimate(message.len());
-        if route.is_range && needed as u64 > self.limits.memory().response_max() {
+        if route.is_large_read && needed as u64 > self.limits.memory().response_max() {
             return Err(EtcdError::ResponseTooLarge.into());
         }
         let json = encode::to_json(&route.response, &message, "", "")?;

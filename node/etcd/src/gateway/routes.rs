@@ -101,7 +101,8 @@ pub(super) struct Route {
     pub(super) response: MessageDescriptor,
     pub(super) streams_requests: bool,
     pub(super) streams_responses: bool,
-    pub(super) is_range: bool,
+    /// Whether it only reads, and its response grows with the data.
+    pub(super) is_large_read: bool,
 }
 
 /// The gateway's methods.
@@ -129,7 +130,7 @@ impl Routes {
                     response: method.output(),
                     streams_requests: method.is_client_streaming(),
                     streams_responses: method.is_server_streaming(),
-                    is_range: *name == "Range",
+                    is_large_read: matches!(*name, "Range" | "LeaseTimeToLive" | "LeaseLeases"),
                 };
                 routes.insert(*path, Arc::new(route));
             }

@@ -3,6 +3,7 @@
 mod expiry;
 mod keep_alive;
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 
 use futures::Stream;
@@ -15,6 +16,7 @@ use self::keep_alive::keep_alives;
 use super::guard::{Credentials, any_user};
 use super::node::{Node, outcome_mismatch};
 use crate::auth::{Access, Permission};
+use crate::call::{Call, Effort};
 use crate::command;
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{
@@ -165,8 +167,14 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         let remaining = self.node.lessor().remaining(id, view, self.node.now());
         let remaining = remaining.ok_or(EtcdError::LeaderChanged)?;
         let ttl = i64::try_from(remaining.as_millis() / 1_000).unwrap_or(i64::MAX);
-        let lease = keys.then(|| view.lease(id)).flatten();
-        let keys = lease.map_or_default(|lease| lease.keys);
+        let keys = if keys {
+            let read = |memory: &mut _| view.lease_keys(id, memory);
+            let call = Call::of(who.extensions(), view.memory());
+            call.read(Effort::Range, view.memory().response_max(), read)
+                .await?
+        } else {
+            BTreeSet::new()
+        };
         let rule = |access: Access<'_>| access.keys(Permission::Read, &keys);
         self.node.guard().check(&who, rule)?;
         let header = Some(self.node.current_header());

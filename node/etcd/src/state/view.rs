@@ -154,6 +154,26 @@ impl ReadView {
         self.shared.core.read().leases.get(id).cloned()
     }
 
+    /// Returns the keys of the lease `id`, if a response with them fits `memory`.
+    pub(crate) fn lease_keys(
+        &self,
+        id: i64,
+        memory: &mut Allowance,
+    ) -> Result<BTreeSet<Bytes>, EtcdError> {
+        let leases = &self.shared.core.read().leases;
+        let Some(lease) = leases.get(id) else {
+            return Ok(BTreeSet::new());
+        };
+        // Each key is in a copy of the set, in the response's list, and in its encoding.
+        let mut fits = |key: &Bytes| {
+            memory.visit() && memory.grow((2 * key.len() + 3 * size_of::<Bytes>()) as u64)
+        };
+        if !lease.keys.iter().all(&mut fits) {
+            return Err(EtcdError::ResponseTooLarge);
+        }
+        Ok(lease.keys.clone())
+    }
+
     /// Runs `check` on the keys of the lease `id`, or of every lease, until it fails.
     pub(crate) fn check_lease_keys<E>(
         &self,

@@ -315,7 +315,7 @@ async fn read_all_keys(nodes: &Nodes, client: &Client) -> Result<()> {
         id: LEASE,
         keys: true,
     };
-    client.call("LeaseTimeToLive", ttl).await?;
+    client.attempt("LeaseTimeToLive", ttl).await?;
     post(nodes, "lease/timetolive", r#"{"ID":1,"keys":true}"#).await?;
     let sorted = r#"{"key":"AA==","range_end":"AA==","sort_target":"VALUE"}"#;
     post(nodes, "kv/range", sorted).await?;

@@ -82,6 +82,28 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
     assert_eq!(read(30).await.unwrap().into_inner().kvs.len(), 30);
 }
 
+#[tokio::test]
+async fn the_keys_of_a_lease_are_refused_beyond_the_free_memory() {
+    let fixture = limited();
+    fixture.grant(7, 3_600).await.unwrap();
+    for n in 0..120 {
+        let key = format!("{n}{}", "k".repeat(KEY_BYTES));
+        let request = PutRequest {
+            lease: 7,
+            ..put(&key, "")
+        };
+        fixture.put(request).await.unwrap();
+    }
+    fixture.node.tick_leases().await;
+    let read = async |keys| {
+        let request = Request::new(LeaseTimeToLiveRequest { id: 7, keys });
+        fixture.lease().lease_time_to_live(request).await
+    };
+    let refused = read(true).await.map(drop);
+    assert_eq!(rejection(refused).0, Code::ResourceExhausted);
+    assert_eq!(read(false).await.unwrap().into_inner().granted_ttl, 3_600);
+}
+
 #[test]
 fn large_writes_in_flight_are_bounded_and_do_not_lock_out_small_ones() {
     let node = limited().node;
