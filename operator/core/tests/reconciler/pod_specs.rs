@@ -51,6 +51,56 @@ fn recreated_pod(driver: &Driver) -> Pod {
     pod(cluster.at(Revision::LastHealthy), "db-2", None)
 }
 
+/// Specs with the hashes of their pods, those of the groups last, and with `status.rollout.lastHealthy`.
+/// Running clusters have these, so a change would restart their pods or lose what they fall back to.
+fn released() -> Vec<Value> {
+    serde_json::from_str(include_str!("released_pod_specs.json")).expect("JSON")
+}
+
+#[test]
+fn the_pod_hashes_and_the_stored_specs_are_those_of_the_last_release() {
+    let describe = |case: &Value| {
+        let resource = resource("c0ffee", &case["spec"]);
+        let cluster = validated(&resource, "node:1");
+        let all = [&cluster].into_iter().chain(&cluster.groups);
+        let hashes: Vec<String> = all.map(built_from).collect();
+        let (_, status) = first_pass(&resource, &hashes[0], "node:1");
+        let stored = status.rollout.expect("a rollout status").last_healthy;
+        json!({"spec": case["spec"], "hashes": hashes, "lastHealthy": stored})
+    };
+    let actual: Vec<Value> = released().iter().map(describe).collect();
+    assert!(actual == released(), "{}", json!(actual));
+}
+
+#[test]
+fn a_spec_that_the_last_release_stored_gives_pods_their_old_hash() {
+    for case in released() {
+        let interface = case["spec"]["interface"].as_str().unwrap_or("Etcd");
+        let edited = json!({"interface": interface, "storage": {"size": "1Gi"}, "image": "wrong"});
+        let mut edited = resource("c0ffee", &edited);
+        let rollout = json!({"lastHealthy": case["lastHealthy"]});
+        edited.status.get_or_insert_default().rollout =
+            serde_json::from_value(rollout).expect("a rollout status");
+        let hash = case["hashes"][0].as_str().expect("a hash");
+        let (driver, status) = first_pass(&edited, hash, "node:1");
+        let annotations = recreated_pod(&driver).metadata.annotations;
+        assert_eq!(
+            annotations.expect("annotations")["standby.dev/built-from"],
+            hash
+        );
+        assert_eq!(json!(status)["rollout"]["lastHealthy"], case["lastHealthy"]);
+    }
+}
+
+#[test]
+fn the_pods_of_a_replica_cluster_have_the_hash_of_the_last_release() {
+    let mut cluster = validated(&resource("c0ffee", &released()[0]["spec"]), "node:1");
+    let home = json!({"clusterId": "home", "site": "eu", "endpoints": ["home:2390"], "secretName": "site"});
+    cluster.sites.replica_of = serde_json::from_value(home).expect("a home site");
+    cluster.never_promoted = true;
+    assert_eq!(built_from(&cluster), "1-9a9c792e40963867");
+}
+
 #[test]
 fn a_new_leader_builds_the_last_healthy_pod_from_the_status() {
     let samples = [

@@ -5,6 +5,7 @@ use serde_json::json;
 use super::circumstances::Circumstance::*;
 use super::run::{Run, start};
 use crate::simulation::{STEP_MS, Sim};
+use crate::support::assert_snapshot;
 use crate::walks::administrator::follow_status;
 use crate::walks::changes::BROKEN;
 use crate::walks::changes::Change::*;
@@ -120,6 +121,22 @@ fn a_spec_that_fails_on_a_later_pod_is_rolled_back_and_repeated_only_on_request(
         assert_eq!(sim.pods["db-1"].memory_limit, sim.pods["db-2"].memory_limit);
         assert!(json!(sim.status())["rollout"]["previous"].is_null());
     }
+}
+
+/// The last release reads this status after a rollback of the operator.
+#[test]
+fn each_state_of_a_trial_is_stored_as_by_the_last_release() {
+    let mut stored = Vec::new();
+    let mut note = |run: &Run| stored.push(json!(run.sim.status().rollout).to_string());
+    let mut run = start(MoreMemory, &[SmallHost], 2);
+    run.settle(&mut note);
+    note(&run);
+    run.sim.host_memory.clear();
+    run.sim.request_restart(&["db-1"]);
+    run.settle(&mut note);
+    note(&run);
+    stored.dedup();
+    assert_snapshot("updates", "stored_trial", &stored.join("\n"));
 }
 
 #[test]
