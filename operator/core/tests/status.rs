@@ -17,6 +17,7 @@ use standby_core::Micros;
 use standby_core::detect::Loss;
 use standby_operator_core::model::{Moment, Observation, Recorded, Stream};
 use standby_operator_core::plan::plan;
+use standby_operator_core::spec::validate::TrialState;
 use standby_operator_core::status::{differs, status};
 use standby_operator_core::tracker::Tracker;
 
@@ -85,7 +86,8 @@ fn full_memory_is_named_with_its_limit() {
 fn a_memory_limit_that_stops_a_rollout_is_named() {
     let mut observation = observed(Some(healthy_view()));
     let desired = &mut observation.cluster.desired;
-    desired.last_healthy = Some(std::mem::replace(&mut desired.built_from, "small".into()));
+    let fallback = std::mem::replace(&mut desired.built_from, "small".into());
+    desired.trial = TrialState::Running { fallback };
     desired.limits.memory = Some(128 << 20);
     let mut predicted = observation.clone();
     predicted.report_of(3).storage.memory_needed_bytes = 140 << 20;

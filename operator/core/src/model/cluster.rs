@@ -17,7 +17,7 @@ use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
 use crate::spec::sites::Sites;
-use crate::spec::validate::ValidatedCluster;
+use crate::spec::validate::{TrialState, ValidatedCluster};
 
 /// The desired state of a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -127,18 +127,11 @@ pub struct GroupFacts {
 
 /// What pods and PVCs should match under the current spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[allow(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct DesiredResources {
     /// Hash of the spec fields that affect pods (annotation `standby.dev/built-from`).
     pub built_from: String,
-    /// The hash of the last spec with which a node became healthy, if it is not the current spec.
-    pub last_healthy: Option<String>,
-    /// A pod of the current spec failed, and got the last healthy spec back.
-    pub rolled_back: bool,
-    /// The node of that pod, if the spec had worked on another.
-    pub failed_node: Option<String>,
-    /// The current spec has passed its trial, but the previous one can still be restored.
-    pub can_reopen_trial: bool,
+    /// Where the trial of that spec stands.
+    pub trial: TrialState,
     /// Pods of the current spec tolerate Karpenter's taint.
     pub tolerates_karpenter: bool,
     /// Those of the last healthy spec do, and the current spec, which has not failed, corrects that.
@@ -174,11 +167,11 @@ pub struct Limits {
 
 impl Limits {
     fn of(cluster: &ValidatedCluster) -> Self {
-        let limits = cluster.resources.limits.as_ref();
+        let memory = cluster.pod.resources.limits.get("memory");
         Self {
-            quota: cluster.interface_options.quota_bytes,
-            tenant_quota: cluster.interface_options.tenant_quota_bytes,
-            memory: limits.and_then(|limits| crate::spec::quantity::whole(limits.get("memory")?)),
+            quota: cluster.pod.interface_options.quota_bytes,
+            tenant_quota: cluster.pod.interface_options.tenant_quota_bytes,
+            memory: memory.and_then(crate::spec::quantity::whole),
         }
     }
 }
@@ -186,17 +179,14 @@ impl Limits {
 impl DesiredResources {
     fn set_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.built_from = pod::built_from(cluster);
-        self.last_healthy = cluster.history.last_healthy.as_deref().map(pod::built_from);
         let history = &cluster.history;
-        self.rolled_back = history.rolled_back;
-        self.failed_node.clone_from(&history.failed_node);
-        self.can_reopen_trial = history.previous.is_some() && history.last_healthy.is_none();
+        self.trial.clone_from(&history.trial);
         let fallback = history.last_healthy.as_deref();
-        self.tolerates_karpenter = tolerates_karpenter(&cluster.tolerations);
+        self.tolerates_karpenter = tolerates_karpenter(&cluster.pod.placement.tolerations);
         self.drops_karpenter_toleration = fallback
-            .is_some_and(|spec| tolerates_karpenter(&spec.tolerations))
+            .is_some_and(|spec| tolerates_karpenter(&spec.pod.placement.tolerations))
             && !self.tolerates_karpenter
-            && !self.rolled_back;
+            && !self.trial.is_rolled_back();
         self.limits = Limits::of(cluster);
         let earlier = history.last_healthy.iter().chain(&history.previous);
         self.earlier_limits = earlier

@@ -6,6 +6,7 @@ use standby_core::Micros;
 use super::planner::Planner;
 use crate::limits;
 use crate::model::{Action, NodeReport, PvcFacts};
+use crate::spec::validate::TrialState;
 
 impl Planner<'_> {
     /// Expands a PVC that is smaller than it should be, or filling up.
@@ -18,7 +19,7 @@ impl Planner<'_> {
         let lacks_pod =
             |node: &String| observation.view_needs(node) && observation.pod(node).is_none();
         let may_roll_back =
-            desired.can_reopen_trial && observation.cluster.wanted.iter().any(lacks_pod);
+            desired.trial == TrialState::Passed && observation.cluster.wanted.iter().any(lacks_pod);
         if current == 0 || may_roll_back {
             return;
         }

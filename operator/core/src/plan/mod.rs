@@ -28,7 +28,7 @@ mod volumes;
 use standby_core::Micros;
 
 pub use self::options::{ManualAction, ManualOption};
-pub use self::output::{GroupPlan, Plan, StoragePlan};
+pub use self::output::{GroupPlan, Plan, StoragePlan, Verdict};
 use self::planner::Planner;
 pub use self::requests::{Outcome, RequestVerdict};
 use crate::assess::assess;
@@ -41,7 +41,6 @@ pub use crate::rules::relay::{
     Fallback, RelayFallbacks, followers_replace_relays, relay_fallbacks, relays_with_fallback,
 };
 pub use crate::rules::rollout::RolloutStep;
-use crate::rules::rollout::trial;
 pub use crate::rules::routes::{draining_forwarders, forwarders, named_nodes};
 use crate::tracker::Tracker;
 
@@ -92,9 +91,6 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.report_requests();
     planner.report_deferred_promotion();
     let mut plan = planner.finish();
-    plan.healthy_nodes = trial::proving_current_spec(observation).cloned().collect();
-    let failed = tracker.trials.record(observation, &plan.actions, now);
-    plan.failed_trials.extend(failed);
-    trials::assign_blame(tracker, observation, &mut plan, now);
+    trials::add_verdicts(tracker, observation, &mut plan, now);
     plan
 }

@@ -47,15 +47,8 @@ pub struct Plan {
     pub options: Vec<ManualOption>,
     /// The next step of the rolling update.
     pub rollout: RolloutStep,
-    /// The nodes that are healthy with the current spec while the cluster takes writes. The spec thereby
-    /// passes its trial.
-    pub healthy_nodes: Vec<String>,
-    /// The nodes on which the trial of the current spec has failed.
-    pub failed_trials: Vec<String>,
-    /// The nodes whose failure, in this plan or an earlier one, was not the fault of the spec.
-    pub excused_trials: Vec<String>,
-    /// The nodes whose volume has tables, and which have not started with the current spec yet.
-    pub unconverted: Vec<String>,
+    /// What nodes have shown about their current pod spec.
+    pub verdicts: Vec<(String, Verdict)>,
     /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
     pub storage: StoragePlan,
     /// The number of pods that a drain must leave ready. `None` means no limit.
@@ -66,6 +59,17 @@ pub struct Plan {
     pub requeue_after: Micros,
     /// The cluster wants to get or keep the slot for evening out the primaries.
     pub wants_rebalancing: bool,
+}
+
+/// What a node has shown about the current pod spec.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The node is healthy with it while the cluster takes writes.
+    Passed,
+    /// It has failed on the node.
+    Failed,
+    /// That failure, in this plan or an earlier one, was not the fault of the spec.
+    Excused,
 }
 
 /// The state of one replica group.
@@ -120,10 +124,7 @@ impl Plan {
             requests: Vec::new(),
             options: Vec::new(),
             rollout: RolloutStep::Done,
-            healthy_nodes: Vec::new(),
-            failed_trials: Vec::new(),
-            excused_trials: Vec::new(),
-            unconverted: Vec::new(),
+            verdicts: Vec::new(),
             storage: StoragePlan::default(),
             min_available: None,
             groups: Vec::new(),
@@ -186,6 +187,12 @@ impl Plan {
         self.actions.iter().any(
             |planned| matches!(&planned.action, Action::ExpandPvc { node, .. } if node == name),
         )
+    }
+
+    /// The nodes that have shown `verdict`.
+    pub fn nodes_with(&self, verdict: Verdict) -> impl Iterator<Item = &String> {
+        let all = self.verdicts.iter();
+        all.filter_map(move |(node, found)| (*found == verdict).then_some(node))
     }
 
     /// The plan for the nodes of a replica cluster, which form a group without a name.

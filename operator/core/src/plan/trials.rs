@@ -6,7 +6,7 @@
 use standby_core::Micros;
 use standby_core::texts::CANNOT_CONVERT;
 
-use super::output::Plan;
+use super::output::{Plan, Verdict};
 use super::planner::Planner;
 use super::stuck_pods::silent_since;
 use crate::health::connectivity::primary_reaches;
@@ -17,6 +17,7 @@ use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replaceme
 use crate::rules::Context;
 use crate::rules::rollout::{self, RolloutStep, space, trial};
 use crate::spec::last_healthy::Revision;
+use crate::spec::validate::TrialState;
 use crate::tracker::Tracker;
 
 /// How long a pod gets to join the cluster. It gets longer while it shows no error, because it may be
@@ -44,7 +45,7 @@ impl Planner<'_> {
         let is_awaited = observation.nodes.iter().any(|(other, other_facts)| {
             observation.view_needs(other) && (other == name || other_facts.is_host_down())
         });
-        if !observation.cluster.desired_for(name).can_reopen_trial
+        if observation.cluster.desired_for(name).trial != TrialState::Passed
             || observation.cluster.requests.paused
             || !(is_awaited || cannot_convert(facts))
             || facts.is_host_down()
@@ -62,7 +63,7 @@ impl Planner<'_> {
             since.is_some_and(|since| self.wait_since(since, limits::TRIAL_OUTAGE_MS))
         };
         if has_failed {
-            self.plan.failed_trials.push(name.to_owned());
+            self.plan.verdicts.push((name.to_owned(), Verdict::Failed));
         }
     }
 
@@ -146,7 +147,7 @@ impl Planner<'_> {
             return true;
         }
         let trials = &self.ctx.tracker.trials;
-        let since = trials.without_pod_since(observation, name);
+        let since = trials.without_pod_since(observation);
         since.is_some_and(|since| !self.wait_since(since, limits::POD_STUCK_MS))
     }
 
@@ -154,12 +155,13 @@ impl Planner<'_> {
     fn blocks_writes(&mut self, name: &str, facts: &NodeFacts, pod: &PodFacts) -> bool {
         let observation = self.ctx.observation;
         // The outage may be much older, if the node has just started or its peer has just returned.
-        let Some(since) = self.ctx.tracker.blame.suspected_since(name) else {
+        let Some(since) = self.ctx.tracker.trials.suspected_since(name) else {
             return false;
         };
         let is_running = pod.container.running.is_some() && facts.is_starting(self.ctx.now);
         // After a rollback, the next attempt gets more time, or a slow start could never succeed.
-        let timeout_ms = if is_running && observation.cluster.desired_for(name).rolled_back {
+        let state = &observation.cluster.desired_for(name).trial;
+        let timeout_ms = if is_running && state.is_rolled_back() {
             limits::TRIAL_RETRY_MS
         } else {
             start_timeout_ms(self.ctx, facts)
@@ -181,37 +183,32 @@ pub(super) fn track_suspects(tracker: &mut Tracker, observation: &Observation, n
         let ctx = Context::new(observation, tracker, now);
         let is_suspected = may_block_writes(ctx, name, facts);
         let reports = facts.live().is_some();
-        tracker.blame.suspect(name, is_suspected, reports, now);
+        tracker.trials.suspect(name, is_suspected, reports, now);
     }
 }
 
-/// Follows up on the failed trials of this plan and of earlier ones, and lists those that are excused.
-pub(super) fn assign_blame(
+/// Adds what the nodes show about the current spec, and follows up on earlier failures.
+pub(super) fn add_verdicts(
     tracker: &mut Tracker,
     observation: &Observation,
     plan: &mut Plan,
     now: Micros,
 ) {
-    tracker.blame.count_attempts(&plan.actions);
-    plan.unconverted = tracker.tables_bytes.keys().cloned().collect();
+    let trials = &mut tracker.trials;
+    for name in trial::proving_current_spec(observation) {
+        plan.verdicts.push((name.clone(), Verdict::Passed));
+    }
+    for name in trials.record(observation, &plan.actions, now) {
+        plan.verdicts.push((name, Verdict::Failed));
+    }
     for (name, facts) in &observation.nodes {
-        if plan.failed_trials.contains(name) {
-            tracker.blame.accuse(name);
+        let has_failed = plan.nodes_with(Verdict::Failed).any(|node| node == name);
+        let limit = tolerated_outage(observation, name, facts);
+        if trials.excuses(observation, name, has_failed, limit, now) {
+            plan.verdicts.push((name.clone(), Verdict::Excused));
         }
-        let has_old_spec = facts.is_active() && rollout::is_outdated(observation, name);
-        let timeout = Micros::from_millis(limits::POD_STUCK_MS);
-        let is_new = facts.pod.iter().any(|pod| now.since(pod.since) < timeout);
-        if tracker.blame.suspected_since(name).is_none() {
-            if has_old_spec {
-                tracker.blame.confirm(name);
-            }
-        } else if has_old_spec && !(facts.is_starting(now) && is_new) {
-            let limit = tolerated_outage(observation, name, facts);
-            tracker.blame.old_spec_fails(name, limit, now);
+        if trials.suspected_since(name).is_some() && rollout::is_outdated(observation, name) {
             plan.requeue_within(limit);
-        }
-        if tracker.blame.excuse(name) {
-            plan.excused_trials.push(name.clone());
         }
     }
 }

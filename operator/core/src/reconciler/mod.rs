@@ -30,6 +30,7 @@ mod session;
 mod site;
 mod slow_moves;
 mod spec;
+mod trial;
 mod upgrade;
 mod view_freshness;
 
@@ -164,7 +165,7 @@ impl Reconciler {
                 .as_ref()
                 .and_then(|status| status.rollout.clone());
             let rollout = rollout.unwrap_or_default();
-            self.spec.restore_pod_specs(&rollout);
+            self.spec.pod_specs.restore(&rollout);
             self.upgrade.status = rollout.upgrade;
         }
         self.upgrade.soak = context.settings.rollout_soak;

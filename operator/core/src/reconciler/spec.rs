@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::{Deletion, RolloutStatus, StandbyCluster, names};
+use standby_api::{Deletion, StandbyCluster, names};
 use standby_core::ClusterId;
 
 use super::pod_specs::PodSpecs;
@@ -16,6 +16,7 @@ use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
 };
+use crate::tracker::Tracker;
 
 /// What validation needs in addition to the resource.
 pub struct SpecContext<'a> {
@@ -37,7 +38,7 @@ pub struct ActiveSpec {
     /// The spec as validated, before `role` and `pod_specs` are applied to it.
     validated: Option<ValidatedCluster>,
     role: Role,
-    pod_specs: PodSpecs,
+    pub(super) pod_specs: PodSpecs,
     cluster: Option<Arc<ValidatedCluster>>,
     partial: bool,
     /// The resource could not be deserialized, for example because another version wrote it.
@@ -123,20 +124,6 @@ impl ActiveSpec {
         self.validated.as_ref()
     }
 
-    /// `status.rollout`, without the upgrade.
-    pub(super) fn rollout_status(&self) -> RolloutStatus {
-        let mut rollout = RolloutStatus::default();
-        rollout.last_healthy.clone_from(&self.pod_specs.healthy);
-        rollout.previous.clone_from(&self.pod_specs.previous);
-        rollout
-    }
-
-    /// Takes over what an earlier leader has recorded. Call this before [`Self::load`].
-    pub(super) fn restore_pod_specs(&mut self, rollout: &RolloutStatus) {
-        self.pod_specs.healthy.clone_from(&rollout.last_healthy);
-        self.pod_specs.previous.clone_from(&rollout.previous);
-    }
-
     /// Whether the operator's node image needs a slot here, and no node has become healthy with it yet.
     pub(super) fn is_behind(&self) -> bool {
         self.specified()
@@ -181,9 +168,14 @@ impl ActiveSpec {
     }
 
     /// Records the trials that have passed or failed in `plan`.
-    pub(super) fn record_trials(&mut self, observation: &Observation, plan: &Plan) {
+    pub(super) fn record_trials(
+        &mut self,
+        observation: &Observation,
+        plan: &Plan,
+        tracker: &Tracker,
+    ) {
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
-            && self.pod_specs.record(cluster, observation, plan)
+            && self.pod_specs.record(cluster, observation, plan, tracker)
         {
             self.derive();
         }

@@ -116,16 +116,13 @@ impl Reconciler {
     /// [`admit`](super::fleet::admit) before the pass, and reports to [`Self::on_admission`].
     #[must_use]
     pub fn awaits_slot(&self) -> bool {
-        let Some(history) = self.spec.cluster().map(|cluster| &cluster.history) else {
+        let Some((cluster, specified)) = self.spec.cluster().zip(self.spec.specified()) else {
             return false;
         };
-        let Some(image) = &history.awaited_image else {
-            return false;
-        };
-        let has_pending_trial = history.last_healthy.is_some();
         let ready = self.status.as_ref().and_then(ready_condition);
-        !has_pending_trial
-            && self.upgrade.state(&image.name, true) == Some(State::Waiting)
+        cluster.pod.image != specified.pod.image
+            && cluster.history.trial.fallback().is_none()
+            && self.upgrade.state(&specified.pod.image, true) == Some(State::Waiting)
             && ready.is_some_and(|ready| ready.status == "True")
     }
 
@@ -142,7 +139,7 @@ impl Reconciler {
 
     /// Puts the operator's node image into the current spec, or takes it out, as the state requires.
     pub(super) fn apply_admission(&mut self) {
-        let image = self.spec.specified().map(|specified| &specified.image);
+        let image = self.spec.specified().map(|specified| &specified.pod.image);
         let admitted = image.is_some_and(|image| self.upgrade.is_admitted(image));
         self.spec.set_admitted(admitted);
     }
@@ -165,7 +162,7 @@ impl Reconciler {
             });
         }
         self.upgrade.status.clone_from(&upgrade);
-        let mut rollout = self.spec.rollout_status();
+        let mut rollout = self.spec.pod_specs.status();
         rollout.upgrade = upgrade;
         status.rollout = Some(Box::new(rollout));
     }
@@ -180,8 +177,8 @@ impl Reconciler {
         let specified = self
             .spec
             .specified()
-            .filter(|specified| !specified.pins_image())?;
-        let image = &specified.image;
+            .filter(|specified| specified.pod.pinned_image.is_none())?;
+        let image = &specified.pod.image;
         let ready = ready_condition(status)?;
         let is_behind = self.spec.is_behind();
         let (state, message) = match self.upgrade.state(image, is_behind) {
@@ -217,7 +214,7 @@ impl Reconciler {
         if is_ready && !self.spec.is_behind() && are_pods_updated(observation) {
             return self.soak(state, wall);
         }
-        if observation.cluster.desired.rolled_back {
+        if observation.cluster.desired.trial.is_rolled_back() {
             return (State::Stopped, "a pod was rolled back".to_owned());
         }
         if let Some(refusal) = self.refused_dry_run(observation) {
@@ -255,7 +252,7 @@ impl Reconciler {
             return (State::Deferred, why.to_owned());
         }
         // If an untried edit failed, the image would be blamed, and the other clusters would stop.
-        if observation.cluster.desired.last_healthy.is_some() {
+        if observation.cluster.desired.trial.fallback().is_some() {
             let why = "no pod has become healthy with the last change of its spec";
             return (State::Deferred, why.to_owned());
         }

@@ -291,7 +291,7 @@ fn fill_first_node(
 }
 
 fn quota(cluster: &ValidatedCluster) -> Option<&str> {
-    let options = &cluster.interface_options;
+    let options = &cluster.pod.interface_options;
     let mut flags = options.flags.iter().chain(&options.optional_flags);
     flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes="))
 }

@@ -118,12 +118,12 @@ impl Supplied {
             });
         };
         // Until an update has begun, the pods still serve the Secret of the last healthy spec.
-        let servers = [Revision::Desired, Revision::LastHealthy]
-            .map(|revision| cluster.at(revision).certificates.server_secret.as_ref());
-        for name in BTreeSet::from_iter(servers).into_iter().flatten() {
+        let servers = [Revision::Desired, Revision::LastHealthy].iter();
+        let servers = servers.flat_map(|revision| &cluster.at(*revision).pod.tls.server_secret);
+        for name in servers.map(|secret| &secret.name).collect::<BTreeSet<_>>() {
             add(Purpose::Server, name, KEY_CERTIFICATE);
         }
-        if let Some(trusted) = &cluster.certificates.client_ca_secret {
+        if let Some(trusted) = &cluster.pod.tls.client_ca_secret {
             add(Purpose::ClientCa, &trusted.name, &trusted.key);
         }
         let name = secret::authority_name(&cluster.name);

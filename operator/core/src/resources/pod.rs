@@ -37,23 +37,20 @@ pub(super) const MESH_ANNOTATIONS: [(&str, &str); 1] = [("linkerd.io/inject", "d
 #[must_use]
 pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
     let cluster = cluster.for_node(name);
-    let mut labels = without_mesh(&cluster.pod_labels, &cluster.pod_annotations, &MESH_LABELS);
-    labels.extend(cluster.pod_labels.clone());
+    let given = &cluster.pod.metadata;
+    let mut labels = without_mesh(&given.labels, &given.annotations, &MESH_LABELS);
+    labels.extend(given.labels.clone());
     labels.extend(meta::instance_labels(cluster, name));
     if let Some(role) = role {
         labels.insert(names::LABEL_ROLE.to_owned(), role.as_str().to_owned());
     }
-    let mut annotations = without_mesh(
-        &cluster.pod_labels,
-        &cluster.pod_annotations,
-        &MESH_ANNOTATIONS,
-    );
-    annotations.extend(cluster.pod_annotations.clone());
+    let mut annotations = without_mesh(&given.labels, &given.annotations, &MESH_ANNOTATIONS);
+    annotations.extend(given.annotations.clone());
     annotations.insert(names::ANNOTATION_BUILT_FROM.to_owned(), built_from(cluster));
     let mut metadata = meta::owned(cluster, name.to_owned(), labels);
     metadata.annotations = Some(annotations);
     let mut spec = spec(cluster, name);
-    cluster.pod_template.apply_to(&mut spec);
+    cluster.pod.template.apply_to(&mut spec);
     select_architecture(cluster, &mut spec);
     Pod {
         metadata,
@@ -68,8 +65,8 @@ pub(super) fn select_architecture(cluster: &ValidatedCluster, spec: &mut PodSpec
         .containers
         .iter()
         .filter_map(|container| container.image.as_ref());
-    if let Some(architecture) = &cluster.architecture
-        && images.any(|image| *image == cluster.image)
+    if let Some(architecture) = &cluster.pod.architecture
+        && images.any(|image| *image == cluster.pod.image)
     {
         let selector = spec.node_selector.get_or_insert_default();
         let entry = selector.entry("kubernetes.io/arch".to_owned());
@@ -95,19 +92,20 @@ fn spec(cluster: &ValidatedCluster, name: &str) -> PodSpec {
     // The view may still need a node of a removed group, whose volume is not where the cluster's
     // own pods run.
     let is_in_removed_group = cluster.group.is_none() && member_of(&cluster.name, name).is_some();
-    let has_selector = !cluster.node_selector.is_empty() && !is_in_removed_group;
+    let (placement, pull_secrets) = (&cluster.pod.placement, &cluster.pod.image_pull_secrets);
+    let has_selector = !placement.node_selector.is_empty() && !is_in_removed_group;
     PodSpec {
         affinity: affinity(cluster).filter(|_| !is_in_removed_group),
         // Nodes never talk to the Kubernetes API (V9).
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
         containers: vec![container(cluster, name)],
-        image_pull_secrets: (!cluster.image_pull_secrets.is_empty()).then(|| {
+        image_pull_secrets: (!pull_secrets.is_empty()).then(|| {
             let reference = |name: &String| LocalObjectReference { name: name.clone() };
-            cluster.image_pull_secrets.iter().map(reference).collect()
+            pull_secrets.iter().map(reference).collect()
         }),
-        node_selector: has_selector.then(|| cluster.node_selector.clone()),
-        priority_class_name: cluster.priority_class_name.clone(),
+        node_selector: has_selector.then(|| placement.node_selector.clone()),
+        priority_class_name: placement.priority_class_name.clone(),
         restart_policy: Some("Always".to_owned()),
         security_context: Some(PodSecurityContext {
             run_as_non_root: Some(true),

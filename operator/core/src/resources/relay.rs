@@ -163,7 +163,8 @@ pub fn with_named_tolerations(
     if cluster.relay.as_ref()?.overlay.tolerations.is_some() {
         return None;
     }
-    let mut named = cluster.at(Revision::LastHealthy).tolerations.clone();
+    let healthy = &cluster.at(Revision::LastHealthy).pod;
+    let mut named = healthy.placement.tolerations.clone();
     named.retain(|toleration| toleration.key.as_ref().is_some_and(|key| !key.is_empty()));
     let pod = daemon_set.spec.template.spec.as_mut()?;
     pod.tolerations = Some(named);

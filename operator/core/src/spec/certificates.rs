@@ -1,8 +1,8 @@
-//! Validates the additional names and the user's own certificates in `spec.tls`.
+//! Validates the additional names in `spec.tls`.
 
 use std::net::IpAddr;
 
-use standby_api::{Client, ClientCaSecret, Tls, names};
+use standby_api::{Tls, names};
 
 use super::groups::member_of;
 use super::invalid::Invalid;
@@ -17,10 +17,6 @@ pub struct Certificates {
     pub extra_names: Vec<String>,
     /// The DNS domain of the Kubernetes cluster, if it is not `cluster.local`.
     pub cluster_domain: Option<String>,
-    /// The Secret with the certificate that the client ports present.
-    pub server_secret: Option<String>,
-    /// The Secret with further CAs that the client ports trust.
-    pub client_ca_secret: Option<ClientCaSecret>,
     /// The value of the request to revoke all certificates.
     pub revocation: Option<String>,
 }
@@ -42,7 +38,8 @@ pub fn is_dns_name(name: &str) -> bool {
         && !last.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-pub(super) fn validate(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> Certificates {
+/// The valid names of `tls.extraNames`, in canonical form.
+pub(super) fn extra_names(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> Vec<String> {
     let mut extra_names = Vec::new();
     for given in &tls.extra_names {
         match canonical_name(cluster, given) {
@@ -54,22 +51,7 @@ pub(super) fn validate(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -> C
             }),
         }
     }
-    let mut certificates = Certificates {
-        extra_names,
-        cluster_domain: None,
-        revocation: None,
-        server_secret: tls.server_secret.as_ref().map(|secret| secret.name.clone()),
-        client_ca_secret: tls.client_ca_secret.clone(),
-    };
-    if tls.client == Client::Disabled && certificates.server_secret.take().is_some() {
-        let problem = "needs spec.tls.client: Mutual or ServerOnly";
-        errors.push(Invalid::field("spec.tls.serverSecret", problem));
-    }
-    if tls.client != Client::Mutual && certificates.client_ca_secret.take().is_some() {
-        let problem = "needs spec.tls.client: Mutual";
-        errors.push(Invalid::field("spec.tls.clientCASecret", problem));
-    }
-    certificates
+    extra_names
 }
 
 /// Refuses the names by which nodes and the operator recognize each other, because every node

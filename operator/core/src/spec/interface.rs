@@ -7,10 +7,12 @@ mod zeo;
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use standby_api::{EtcdOptions, Interface, PasswordSecret, StandbyClusterSpec};
+use standby_api::{EtcdOptions, Interface, PasswordSecret};
 
 pub(crate) use self::etcd::default_quota;
 use super::invalid::Invalid;
+use super::pod_settings::PodSettings;
+use super::validated::ValidatedStorage;
 
 /// The validated settings of a cluster's interface.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,23 +32,23 @@ pub struct InterfaceOptions {
 }
 
 /// Validates the settings and appends their errors to `errors`. The result is usable even then, to
-/// recreate a pod that a failover needs.
+/// recreate a pod that a failover needs. Without `storage`, any quota fits.
 pub(super) fn validate(
-    spec: &StandbyClusterSpec,
-    size_bytes: u64,
+    pod: &PodSettings,
+    given: Interface,
+    storage: Option<&ValidatedStorage>,
     errors: &mut Vec<Invalid>,
 ) -> InterfaceOptions {
     let sections = [
         (
             "spec.etcd",
             Interface::Etcd,
-            spec.etcd != EtcdOptions::default(),
+            pod.etcd != EtcdOptions::default(),
         ),
-        ("spec.zeo", Interface::Zeo, spec.zeo.is_some()),
+        ("spec.zeo", Interface::Zeo, pod.zeo.is_some()),
     ];
     for (field, needs, is_set) in sections {
-        if is_set && spec.interface != needs {
-            let given = spec.interface;
+        if is_set && given != needs {
             errors.push(Invalid::OtherInterface {
                 field,
                 needs,
@@ -54,8 +56,8 @@ pub(super) fn validate(
             });
         }
     }
-    match spec.interface {
-        Interface::Etcd => etcd::validate(spec, size_bytes, errors),
-        Interface::Zeo => zeo::validate(&spec.zeo.clone().unwrap_or_default(), errors),
+    match given {
+        Interface::Etcd => etcd::validate(&pod.etcd, storage, errors),
+        Interface::Zeo => zeo::validate(&pod.zeo.clone().unwrap_or_default(), errors),
     }
 }

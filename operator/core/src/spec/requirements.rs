@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
 use super::quantity::thousandths;
 
-pub(super) fn requirements(resources: standby_api::Resources) -> ResourceRequirements {
+pub(crate) fn requirements(resources: standby_api::Resources) -> ResourceRequirements {
     let non_empty = |map: BTreeMap<String, Quantity>| (!map.is_empty()).then_some(map);
     ResourceRequirements {
         requests: non_empty(resources.requests),

@@ -38,7 +38,7 @@ impl ValidatedCluster {
     }
 
     fn authenticates_clients(&self) -> bool {
-        self.client_tls == Client::Mutual || self.interface_options.root_password.is_some()
+        self.pod.tls.client == Client::Mutual || self.pod.interface_options.root_password.is_some()
     }
 }
 

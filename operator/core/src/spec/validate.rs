@@ -7,7 +7,7 @@
 pub use super::invalid::{Invalid, InvalidCluster};
 pub use super::quantity::whole as bytes;
 pub use super::validated::{
-    NodeImage, PodHistory, Settings, ValidatedCluster, ValidatedDetection, ValidatedStorage,
+    PodHistory, Settings, TrialState, ValidatedCluster, ValidatedDetection, ValidatedStorage,
 };
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -16,22 +16,11 @@ use standby_api::{
 };
 use standby_core::{ClusterId, Micros};
 
-use super::backup::{self, Backups};
 use super::certificates::{self, Certificates};
-use super::groups;
-use super::interface::{self, InterfaceOptions};
-use super::invalid::{
-    check_memory_limit, check_range, check_reserved, is_unusable_memory_limit, or_error,
-};
-use super::pod_fields::pod_fields;
-use super::pod_template::{self, PodTemplate};
-use super::quantity;
-use super::relay::{self, Relay};
-use super::requirements::{requests_above_limits, requirements};
-use super::scheduling::{self, Scheduling};
-use super::scrub::{self, ScrubSettings};
-use super::services::{self, Services};
+use super::invalid::{check_range, or_error};
+use super::pod_settings::PodSettings;
 use super::sites::{self, Sites};
+use super::{backup, groups, quantity, relay, scrub, services};
 use crate::spec::policy::{Limit, Policy, Window};
 
 /// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
@@ -47,8 +36,7 @@ pub fn validate(
     adopted: Option<ClusterId>,
 ) -> Result<ValidatedCluster, InvalidCluster> {
     let mut validator = Validator::default();
-    let checked = validator.check(cluster);
-    let mut validated = assemble(checked, cluster, settings, adopted);
+    let mut validated = validator.check(cluster, settings, adopted);
     validated.groups = validator.groups(cluster, settings, &validated.id);
     if !validator.0.is_empty() {
         return Err(InvalidCluster(validator.0));
@@ -70,13 +58,13 @@ pub fn validate_for_failover(
     existing: u32,
 ) -> Option<ValidatedCluster> {
     let mut validator = Validator::default();
-    let mut checked = validator.check(cluster);
-    if checked.name.is_empty() || checked.namespace.is_empty() || checked.uid.is_empty() {
+    let mut partial = validator.check(cluster, settings, adopted);
+    if partial.name.is_empty() || partial.namespace.is_empty() || partial.uid.is_empty() {
         return None;
     }
     let existing = usize::try_from(existing).unwrap_or_default();
     let max_instances = usize::try_from(names::INSTANCES_MAX).unwrap_or_default();
-    checked.instances = checked.instances.min(max_instances).max(existing).max(1);
+    partial.instances = partial.instances.min(max_instances).max(existing).max(1);
     let default = standby_api::Failover::default();
     let is_invalid = |prefix: &str| {
         validator.0.iter().any(|invalid| match invalid {
@@ -88,124 +76,16 @@ pub fn validate_for_failover(
     let bad_detection = is_invalid("spec.failover.detection");
     let bad_replace_after = is_invalid("spec.failover.replaceAfterMs");
     if bad_detection {
-        checked.detection = Validator::default().detection(&default.detection);
+        partial.detection = Validator::default().detection(&default.detection);
     }
     if bad_replace_after {
         let default = u64::try_from(default.replace_after_ms).unwrap_or_default();
-        checked.replace_after = Micros::from_millis(default);
+        partial.replace_after = Micros::from_millis(default);
     }
     // The default policy requests no optional switchovers.
-    checked.policy = Policy::default();
-    let mut partial = assemble(checked, cluster, settings, adopted);
-    drop_exceeded_limits(&mut partial, &validator.0);
+    partial.policy = Policy::default();
     partial.groups = validator.groups(cluster, settings, &partial.id);
     Some(partial)
-}
-
-/// Drops the limits that would keep pods from running. The API server rejects a pod whose requests
-/// exceed its limits, and no container starts with an unusably low memory limit.
-fn drop_exceeded_limits(cluster: &mut ValidatedCluster, errors: &[Invalid]) {
-    if let Some(limits) = &mut cluster.resources.limits {
-        limits.retain(|name, limit| {
-            let exceeded = |invalid: &Invalid| matches!(invalid, Invalid::Resources { name: of, .. } if of == name);
-            !errors.iter().any(exceeded) && (name != "memory" || !is_unusable_memory_limit(limit))
-        });
-    }
-}
-
-/// The fields that validation parsed.
-struct Checked {
-    name: String,
-    namespace: String,
-    uid: String,
-    instances: usize,
-    synchronous_standbys: usize,
-    storage: ValidatedStorage,
-    scrub: ScrubSettings,
-    interface_options: InterfaceOptions,
-    backups: Backups,
-    detection: ValidatedDetection,
-    replace_after: Micros,
-    policy: Policy,
-    certificates: Certificates,
-    scheduling: Scheduling,
-    services: Services,
-    relay: Option<Box<Relay>>,
-    pod_template: PodTemplate,
-}
-
-fn assemble(
-    checked: Checked,
-    cluster: &StandbyCluster,
-    settings: &Settings,
-    adopted: Option<ClusterId>,
-) -> ValidatedCluster {
-    let spec = cluster.spec.clone();
-    ValidatedCluster {
-        name: checked.name,
-        namespace: checked.namespace,
-        id: adopted.unwrap_or_else(|| {
-            let shared = spec.replica_of.as_ref().map(|home| &home.cluster_id);
-            ClusterId(shared.unwrap_or(&checked.uid).clone())
-        }),
-        uid: checked.uid,
-        generation: cluster.metadata.generation.unwrap_or_default(),
-        interface: spec.interface,
-        group: None,
-        never_promoted: false,
-        groups: Vec::new(),
-        sites: Sites {
-            feed: spec.feed,
-            replica_of: spec.replica_of,
-            ..Sites::default()
-        },
-        backups: checked.backups,
-        instances: checked.instances,
-        synchronous_standbys: checked.synchronous_standbys,
-        replace_slow_nodes: spec.failover.replace_slow_nodes,
-        durability: spec.durability,
-        reads: spec.reads,
-        failover_mode: spec.failover.mode,
-        detection: checked.detection,
-        replace_after: checked.replace_after,
-        policy: checked.policy,
-        storage: checked.storage,
-        scrub: checked.scrub,
-        resources: requirements(spec.resources),
-        default_requests: settings.default_requests.clone(),
-        service_delay: settings.service_delay,
-        client_tls: spec.tls.client,
-        certificates: Certificates {
-            cluster_domain: settings.cluster_domain.clone(),
-            ..checked.certificates
-        },
-        node_selector: spec.placement.node_selector,
-        tolerations: spec.placement.tolerations,
-        spread: spec.placement.spread,
-        scheduling: checked.scheduling,
-        priority_class_name: spec.placement.priority_class_name,
-        read_only_from_synchronous: spec.services.read_only_from_synchronous,
-        services: checked.services,
-        relay: checked.relay,
-        network_policy: Some(spec.network_policy).filter(|policy| policy.enabled),
-        architecture: (settings.node_architecture.clone()).filter(|_| spec.image.is_none()),
-        image: spec.image.unwrap_or_else(|| settings.node_image.clone()),
-        image_pull_policy: spec.image_pull_policy,
-        image_pull_secrets: spec.image_pull_secrets,
-        pod_labels: spec.pod_metadata.labels,
-        pod_annotations: spec.pod_metadata.annotations,
-        pod_template: checked.pod_template,
-        pod_fields: pod_fields(&cluster.spec),
-        history: PodHistory::default(),
-        interface_options: checked.interface_options,
-        hibernated: spec.hibernated,
-        protected: spec.deletion_protection,
-        format_level: spec
-            .format_level
-            .map_or(0, |level| level.try_into().unwrap_or(0)),
-        operator_namespace: settings.operator_namespace.clone(),
-        version: settings.version.clone(),
-    }
 }
 
 /// Collects validation errors, so that the user sees all of them at once.
@@ -213,7 +93,12 @@ fn assemble(
 struct Validator(Vec<Invalid>);
 
 impl Validator {
-    fn check(&mut self, cluster: &StandbyCluster) -> Checked {
+    fn check(
+        &mut self,
+        cluster: &StandbyCluster,
+        settings: &Settings,
+        adopted: Option<ClusterId>,
+    ) -> ValidatedCluster {
         let meta = &cluster.metadata;
         let spec = &cluster.spec;
         let name = self.present("metadata.name", meta.name.clone());
@@ -227,35 +112,33 @@ impl Validator {
         if spec.instances == 1 && spec.durability == Durability::Strict {
             self.0.push(Invalid::SingleStrict);
         }
-        let pods = &spec.pod_metadata;
-        check_reserved(&mut self.0, "spec.podMetadata.labels", &pods.labels);
-        check_reserved(
-            &mut self.0,
-            "spec.podMetadata.annotations",
-            &pods.annotations,
-        );
-        self.resources(&spec.resources);
         let wave = spec.maintenance.wave.unwrap_or_default();
         self.range("spec.maintenance.wave", wave.into(), 0, 1_000);
         sites::check(spec, &mut self.0);
         let size_bytes = self.size(&spec.storage.size);
-        let policy = self.policy(&spec.failover, &spec.maintenance);
+        let storage = self.storage(&spec.storage, size_bytes);
+        let uid = self.present("metadata.uid", meta.uid.clone());
+        let shared_id = spec.replica_of.as_ref().map(|home| &home.cluster_id);
         let replace_after_ms = spec.failover.replace_after_ms;
-        Checked {
-            certificates: certificates::validate(&name, &spec.tls, &mut self.0),
-            scheduling: scheduling::validate(&spec.placement, &mut self.0),
+        ValidatedCluster {
+            pod: PodSettings::validate(spec, settings, &storage, &mut self.0),
+            policy: self.policy(&spec.failover, &spec.maintenance),
+            certificates: Certificates {
+                extra_names: certificates::extra_names(&name, &spec.tls, &mut self.0),
+                cluster_domain: settings.cluster_domain.clone(),
+                revocation: None,
+            },
             services: services::validate(spec, &mut self.0),
             relay: (spec.relay.as_ref()).map(|given| relay::validate(given, spec, &mut self.0)),
-            pod_template: pod_template::validate(spec.pod_template.as_ref(), &mut self.0),
             backups: backup::validate(&name, spec, &mut self.0),
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
-            uid: self.present("metadata.uid", meta.uid.clone()),
+            id: adopted.unwrap_or_else(|| ClusterId(shared_id.unwrap_or(&uid).clone())),
+            uid,
             instances: usize::try_from(instances).unwrap_or_default(),
             synchronous_standbys: self.synchronous_standbys(spec),
-            storage: self.storage(&spec.storage, size_bytes),
+            storage,
             scrub: scrub::validate(&spec.scrub, &mut self.0),
-            interface_options: interface::validate(spec, size_bytes, &mut self.0),
             detection: self.detection(&spec.failover.detection),
             replace_after: self.millis(
                 "spec.failover.replaceAfterMs",
@@ -263,7 +146,31 @@ impl Validator {
                 1_000,
                 86_400_000,
             ),
-            policy,
+            generation: meta.generation.unwrap_or_default(),
+            interface: spec.interface,
+            group: None,
+            never_promoted: false,
+            groups: Vec::new(),
+            sites: Sites {
+                feed: spec.feed.clone(),
+                replica_of: spec.replica_of.clone(),
+                ..Sites::default()
+            },
+            replace_slow_nodes: spec.failover.replace_slow_nodes,
+            durability: spec.durability,
+            failover_mode: spec.failover.mode,
+            default_requests: settings.default_requests.clone(),
+            service_delay: settings.service_delay,
+            read_only_from_synchronous: spec.services.read_only_from_synchronous,
+            network_policy: Some(spec.network_policy.clone()).filter(|policy| policy.enabled),
+            history: PodHistory::default(),
+            hibernated: spec.hibernated,
+            protected: spec.deletion_protection,
+            format_level: spec
+                .format_level
+                .map_or(0, |level| level.try_into().unwrap_or(0)),
+            operator_namespace: settings.operator_namespace.clone(),
+            version: settings.version.clone(),
         }
     }
 
@@ -281,12 +188,10 @@ impl Validator {
             let mut object = StandbyCluster::new("", groups::overlay(&cluster.spec, group));
             object.metadata.clone_from(&cluster.metadata);
             let mut own = Self::default();
-            let checked = own.check(&object);
-            let mut spec = assemble(checked, &object, settings, Some(id.clone()));
+            let mut spec = own.check(&object, settings, Some(id.clone()));
             spec.group = Some(group.name.clone());
             spec.never_promoted = group.promotion == Promotion::Never;
             spec.instances = spec.instances.min(max_instances);
-            drop_exceeded_limits(&mut spec, &own.0);
             validated.push(spec);
             // Errors in inherited settings are reported once, for the cluster.
             own.0
@@ -436,18 +341,6 @@ impl Validator {
                 500,
                 600_000,
             ),
-        }
-    }
-
-    fn resources(&mut self, resources: &standby_api::Resources) {
-        check_memory_limit(&mut self.0, "spec.resources", Some(&resources.limits));
-        let requirements = requirements(resources.clone());
-        for (name, request, limit) in requests_above_limits(&requirements) {
-            self.0.push(Invalid::Resources {
-                name: name.to_owned(),
-                request: request.to_owned(),
-                limit: limit.to_owned(),
-            });
         }
     }
 }

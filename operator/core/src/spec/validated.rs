@@ -3,24 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{ResourceRequirements, Toleration};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use serde_json::Value;
 use standby_api::profile::Profile;
-use standby_api::{
-    Client, Durability, FailoverMode, ImagePullPolicy, Interface, NetworkPolicyOptions, Reads,
-    Spread,
-};
+use standby_api::{Durability, FailoverMode, Interface, NetworkPolicyOptions, Resources};
 use standby_core::{ClusterId, Micros};
 
 use super::backup::Backups;
 use super::certificates::Certificates;
 use super::groups;
-use super::interface::InterfaceOptions;
-use super::pod_template::PodTemplate;
+use super::pod_settings::PodSettings;
 use super::policy::Policy;
 use super::relay::Relay;
-use super::scheduling::Scheduling;
 use super::scrub::ScrubSettings;
 use super::services::Services;
 use super::sites::Sites;
@@ -51,25 +44,60 @@ pub struct Settings {
 /// How the current pod spec relates to earlier ones. `rules/rollout/trial.rs` explains the terms.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PodHistory {
+    /// Where the trial of the current spec stands.
+    pub trial: TrialState,
     /// The last healthy spec, if it differs from the current one.
     pub last_healthy: Option<Box<ValidatedCluster>>,
-    /// The trial of the current spec has failed.
-    pub rolled_back: bool,
-    /// The node on which it failed, if it had worked on another.
-    pub failed_node: Option<String>,
     /// The spec before the last healthy one, until the rolling update is over.
     pub previous: Option<Box<ValidatedCluster>>,
-    /// The operator's node image, while the cluster waits for a slot and keeps an earlier one.
-    pub awaited_image: Option<NodeImage>,
 }
 
-/// An image for storage nodes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeImage {
-    /// The image reference.
-    pub name: String,
-    /// The only CPU architecture that the image runs on, if pods must select it.
-    pub architecture: Option<String>,
+/// Where the trial of the current pod spec stands. `reconciler/trial.rs` has the transitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum TrialState {
+    /// There is no other spec to fall back to.
+    #[default]
+    Over,
+    /// The spec is not proved yet.
+    Running {
+        /// The hash of the last healthy spec.
+        fallback: String,
+    },
+    /// A pod of the spec has failed, and got the last healthy spec back.
+    RolledBack {
+        /// The hash of the last healthy spec.
+        fallback: String,
+        /// The node of that pod, if the spec had worked on another.
+        node: Option<String>,
+    },
+    /// The spec is proved, but a failure on a later node would restore the previous one.
+    Passed,
+}
+
+impl TrialState {
+    /// The hash of the last healthy spec, if that is not the current one.
+    #[must_use]
+    pub fn fallback(&self) -> Option<&String> {
+        match self {
+            Self::Running { fallback } | Self::RolledBack { fallback, .. } => Some(fallback),
+            Self::Over | Self::Passed => None,
+        }
+    }
+
+    /// Whether the spec has failed its trial.
+    #[must_use]
+    pub fn is_rolled_back(&self) -> bool {
+        matches!(self, Self::RolledBack { .. })
+    }
+
+    /// The node of a reopened trial.
+    #[must_use]
+    pub fn failed_node(&self) -> Option<&String> {
+        match self {
+            Self::RolledBack { node, .. } => node.as_ref(),
+            _ => None,
+        }
+    }
 }
 
 /// A cluster whose spec has passed validation, or one of its replica groups.
@@ -108,8 +136,6 @@ pub struct ValidatedCluster {
     pub scrub: ScrubSettings,
     /// Whether writes wait when no synchronous standby is left (V7).
     pub durability: Durability,
-    /// How linearizable reads are confirmed (V5).
-    pub reads: Reads,
     /// Whether failover is automatic or manual.
     pub failover_mode: FailoverMode,
     /// The failure detection thresholds.
@@ -120,26 +146,14 @@ pub struct ValidatedCluster {
     pub policy: Policy,
     /// The settings of the data volumes.
     pub storage: ValidatedStorage,
-    /// CPU and memory of each node.
-    pub resources: ResourceRequirements,
-    /// The requests of a node if `resources` is empty. They are not part of the pod hash.
+    /// What pods are built from.
+    pub pod: PodSettings,
+    /// The requests of a node if `pod.resources` is empty. They are not part of the pod hash.
     pub default_requests: BTreeMap<String, Quantity>,
     /// See [`Settings::service_delay`]. It is not part of the pod hash.
     pub service_delay: Duration,
-    /// The TLS mode of the client port.
-    pub client_tls: Client,
-    /// The additional names in server certificates, and the user's own certificates.
+    /// The additional names in server certificates.
     pub certificates: Certificates,
-    /// Labels of the hosts that pods may run on.
-    pub node_selector: BTreeMap<String, String>,
-    /// Taints that pods tolerate.
-    pub tolerations: Vec<Toleration>,
-    /// How strictly pods are spread.
-    pub spread: Spread,
-    /// The user's affinity and topology spread constraints.
-    pub scheduling: Scheduling,
-    /// The priority class of pods.
-    pub priority_class_name: Option<String>,
     /// Whether the read-only Service may route to the synchronous standby.
     pub read_only_from_synchronous: bool,
     /// The type and metadata of the Services.
@@ -148,26 +162,8 @@ pub struct ValidatedCluster {
     pub relay: Option<Box<Relay>>,
     /// The settings of the `NetworkPolicy`, or `None` if it is disabled.
     pub network_policy: Option<NetworkPolicyOptions>,
-    /// The node image.
-    pub image: String,
-    /// The CPU architecture that pods with `image` select. It is not part of the pod hash.
-    pub architecture: Option<String>,
-    /// The image pull policy.
-    pub image_pull_policy: Option<ImagePullPolicy>,
-    /// The names of the image pull Secrets.
-    pub image_pull_secrets: Vec<String>,
-    /// Additional pod labels from the spec.
-    pub pod_labels: BTreeMap<String, String>,
-    /// Additional pod annotations from the spec.
-    pub pod_annotations: BTreeMap<String, String>,
-    /// The user's overlay for pods.
-    pub pod_template: PodTemplate,
-    /// The fields of the spec that affect pods, as the status preserves them.
-    pub pod_fields: Value,
-    /// The earlier pod spec and image, which stay in use until a node is healthy with this spec.
+    /// The earlier pod specs, which stay in use until a node is healthy with this spec.
     pub history: PodHistory,
-    /// The settings of the interface.
-    pub interface_options: InterfaceOptions,
     /// Whether the cluster is hibernated, and so runs no pods.
     pub hibernated: bool,
     /// `spec.deletionProtection`: the PVCs and the CAs have no owner, and so outlive the cluster.
@@ -185,9 +181,10 @@ impl ValidatedCluster {
     /// request from the limit.
     #[must_use]
     pub fn lacks_cpu_request(&self) -> bool {
-        let mut amounts = self.resources.requests.iter().chain(&self.resources.limits);
-        self.resources != ResourceRequirements::default()
-            && !amounts.any(|amounts| amounts.contains_key("cpu"))
+        let Resources { requests, limits } = &self.pod.resources;
+        self.pod.resources != Resources::default()
+            && !requests.contains_key("cpu")
+            && !limits.contains_key("cpu")
     }
 
     /// The properties of the cluster's interface.

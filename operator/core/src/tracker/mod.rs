@@ -1,7 +1,6 @@
 //! In-memory state that the planner carries from one reconcile to the next. It is lost when another
 //! operator takes over, which costs time or status detail but never safety.
 
-mod blame;
 mod blocked_rollout;
 mod bypassed_hosts;
 mod certificates;
@@ -24,7 +23,6 @@ use standby_api::reasons::{Fault, Phase};
 use standby_api::{CommittedStatus, FailoverStatus, Interface, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
-use self::blame::Blame;
 pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::bypassed_hosts::BypassedHosts;
 use self::certificates::Certificates;
@@ -107,7 +105,6 @@ pub struct Tracker {
     pub(crate) unplaced: BTreeMap<String, String>,
     /// Set while a cluster that should take writes takes none.
     pub(crate) outage: Option<Outage>,
-    pub(crate) blame: Blame,
     pub(crate) bypassed_hosts: BypassedHosts,
     pub(crate) certificates: Certificates,
     pub(crate) committed: Committed,
@@ -126,8 +123,7 @@ impl Tracker {
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
         self.forwarders.observe(observation);
-        self.trials.observe(observation);
-        self.blame.observe(observation, now);
+        self.trials.observe(observation, now);
         self.refusals
             .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);

@@ -4,12 +4,12 @@ use standby_api::Interface;
 use standby_api::names::ANNOTATION_SWITCHOVER;
 use standby_core::Micros;
 use standby_operator_core::model::{Action, Observation};
-use standby_operator_core::plan::{RolloutStep, plan};
+use standby_operator_core::plan::{Plan, RolloutStep, Verdict, plan};
 use standby_operator_core::spec::requests::Requests;
 use standby_operator_core::tracker::{Impact, Tracker, Writer};
 
 use super::{Change, NOW, has_action, next_standbys, planned, steady_plan};
-use crate::support::{ObservationExt, TEMPLATE, healthy_view, id, observed};
+use crate::support::{ObservationExt, TEMPLATE, healthy_view, id, observed, running_trial};
 
 const GIB: u64 = 1 << 30;
 
@@ -36,6 +36,12 @@ const SHORTAGES: [(Change, &str); 3] = [
 
 fn healthy() -> Observation {
     observed(Some(healthy_view()))
+}
+
+fn passed(plan: &Plan) -> Vec<&str> {
+    plan.nodes_with(Verdict::Passed)
+        .map(String::as_str)
+        .collect()
 }
 
 #[test]
@@ -77,12 +83,12 @@ fn a_standby_that_would_refuse_writes_is_replaced() {
 fn a_spec_under_which_a_node_would_refuse_writes_goes_no_further() {
     let mut observation = healthy();
     let desired = &mut observation.cluster.desired;
-    (desired.built_from, desired.last_healthy) = ("small".into(), Some(TEMPLATE.into()));
+    (desired.built_from, desired.trial) = ("small".into(), running_trial());
     observation.pod_of(3).built_from = Some("small".into());
-    assert_eq!(planned(&observation).healthy_nodes, ["db-3"]);
+    assert_eq!(passed(&planned(&observation)), ["db-3"]);
     observation.report_of(3).quota_reached = true;
     let plan = planned(&observation);
-    assert_eq!(plan.healthy_nodes, [""; 0]);
+    assert_eq!(passed(&plan), [""; 0]);
     assert!(matches!(&plan.rollout, RolloutStep::Waiting { why, .. } if why.contains("quota")));
 }
 
@@ -90,7 +96,7 @@ fn a_spec_under_which_a_node_would_refuse_writes_goes_no_further() {
 fn a_full_store_does_not_wait_for_the_resync_of_the_pod_under_trial() {
     let mut observation = healthy();
     let desired = &mut observation.cluster.desired;
-    (desired.built_from, desired.last_healthy) = ("large".into(), Some(TEMPLATE.into()));
+    (desired.built_from, desired.trial) = ("large".into(), running_trial());
     observation.pod_of(3).built_from = Some("large".into());
     observation.report_of(1).peers[1].in_snapshot = true;
     let step = planned(&observation).rollout;
@@ -109,7 +115,7 @@ fn an_update_is_urgent_only_if_it_exceeds_the_memory_limit_of_the_old_spec() {
     for (new, is_urgent) in [(2 * GIB, false), (3 * GIB, true)] {
         let mut observation = healthy();
         let desired = &mut observation.cluster.desired;
-        (desired.built_from, desired.last_healthy) = ("new".into(), Some(TEMPLATE.into()));
+        (desired.built_from, desired.trial) = ("new".into(), running_trial());
         desired.limits.memory = Some(2 * GIB);
         desired.earlier_limits = [(TEMPLATE.into(), desired.limits)].into();
         desired.limits.memory = Some(new);
@@ -129,10 +135,10 @@ fn an_update_is_urgent_only_if_it_exceeds_the_memory_limit_of_the_old_spec() {
 fn a_healthy_node_proves_no_spec_while_writes_are_refused() {
     let mut observation = healthy();
     let desired = &mut observation.cluster.desired;
-    (desired.built_from, desired.last_healthy) = ("new".into(), Some(TEMPLATE.into()));
+    (desired.built_from, desired.trial) = ("new".into(), running_trial());
     observation.pod_of(3).built_from = Some("new".into());
     observation.report_of(1).quota_reached = true;
-    assert_eq!(planned(&observation).healthy_nodes, [""; 0]);
+    assert_eq!(passed(&planned(&observation)), [""; 0]);
 }
 
 fn with_volumes(size: u64) -> Observation {
@@ -255,7 +261,7 @@ fn no_pod_is_deleted_for_a_memory_limit_that_its_keys_do_not_fit() {
         let mut observation = healthy();
         let desired = &mut observation.cluster.desired;
         desired.built_from = "new".into();
-        desired.last_healthy = Some(TEMPLATE.into());
+        desired.trial = running_trial();
         desired.limits.memory = Some(new_limit);
         for serial in 1..=3 {
             let storage = &mut observation.report_of(serial).storage;

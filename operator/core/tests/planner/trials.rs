@@ -3,16 +3,24 @@
 use standby_core::Micros;
 use standby_core::texts::CANNOT_CONVERT;
 use standby_operator_core::model::{Action, Container, HostFacts, Observation};
-use standby_operator_core::plan::plan;
+use standby_operator_core::plan::{Verdict, plan};
+use standby_operator_core::spec::validate::TrialState;
 use standby_operator_core::tracker::Tracker;
 
-use crate::support::{ObservationExt, TEMPLATE, healthy_view, observed};
+use crate::support::{ObservationExt, TEMPLATE, healthy_view, observed, running_trial};
 
 fn with_new_spec() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     let desired = &mut observation.cluster.desired;
-    (desired.built_from, desired.last_healthy) = ("new".into(), Some(TEMPLATE.into()));
+    (desired.built_from, desired.trial) = ("new".into(), running_trial());
     observation
+}
+
+fn roll_back(observation: &mut Observation) {
+    observation.cluster.desired.trial = TrialState::RolledBack {
+        fallback: TEMPLATE.into(),
+        node: None,
+    };
 }
 
 /// The pods that the plan at `second` replaces, each with the spec of its successor.
@@ -38,7 +46,9 @@ fn writes_wait_for_a_trial_as_long_as_its_start_may_take() {
     ] {
         let mut observation = with_new_spec();
         let tracker = &mut Tracker::default();
-        observation.cluster.desired.rolled_back = is_retry;
+        if is_retry {
+            roll_back(&mut observation);
+        }
         observation.cluster.wanted.pop();
         observation.nodes.remove("db-3");
         observation.report_of(1).peers.clear();
@@ -93,10 +103,10 @@ fn a_pod_that_cannot_convert_is_rolled_back_although_writes_continue() {
         assert_eq!(replaced(&observation, tracker, 10), expected);
 
         // The trial has passed on another node.
-        let desired = &mut observation.cluster.desired;
-        (desired.last_healthy, desired.can_reopen_trial) = (None, true);
-        let reopened = plan(&observation, tracker, Micros::from_millis(11_000)).failed_trials;
-        assert_eq!(reopened.is_empty(), expected.is_empty());
+        observation.cluster.desired.trial = TrialState::Passed;
+        let plan = plan(&observation, tracker, Micros::from_millis(11_000));
+        let reopened = plan.nodes_with(Verdict::Failed).next();
+        assert_eq!(reopened.is_none(), expected.is_empty());
     }
 }
 
@@ -104,7 +114,7 @@ fn a_pod_that_cannot_convert_is_rolled_back_although_writes_continue() {
 fn a_brief_crash_does_not_bring_back_a_spec_that_was_rolled_back() {
     let mut observation = with_new_spec();
     let tracker = &mut Tracker::default();
-    observation.cluster.desired.rolled_back = true;
+    roll_back(&mut observation);
     observation.report_of(2).at = Micros::from_millis(990_000);
     let report = observation.node_of(2).report.clone();
     observation.fail_to_start(2, "");

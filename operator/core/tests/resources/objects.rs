@@ -265,10 +265,8 @@ fn operator_version_does_not_change_the_pod_hash() {
         ..minimal()
     };
     assert_eq!(built_from(&old), built_from(&new));
-    let image = ValidatedCluster {
-        image: "standby-node:0.2.0".into(),
-        ..minimal()
-    };
+    let mut image = minimal();
+    image.pod.image = "standby-node:0.2.0".into();
     assert_ne!(built_from(&old), built_from(&image));
 }
 
@@ -336,7 +334,11 @@ fn pod_hash_covers_exactly_the_fields_that_affect_pods() {
 /// Running pods have this hash, so another one would replace them.
 #[test]
 fn a_stored_leased_keeps_its_pod_hash_and_both_settings_get_a_flag() {
-    let with = |reads| ValidatedCluster { reads, ..minimal() };
+    let with = |reads| {
+        let mut cluster = minimal();
+        cluster.pod.reads = reads;
+        cluster
+    };
     assert_eq!(built_from(&with(Reads::Leased)), "1-5a4e126d0ce40edd");
     for (reads, flag) in [
         (Reads::Leased, "--reads=leased"),
@@ -458,7 +460,7 @@ fn invalid_spec_is_salvaged_for_failover() {
     assert_eq!(salvaged.failover_mode, standby_api::FailoverMode::Manual);
     assert!(salvaged.instances >= 3, "the cluster does not scale down");
     assert_eq!(salvaged.detection, minimal().detection);
-    let limits = salvaged.resources.limits.expect("the valid limit is kept");
+    let limits = salvaged.pod.resources.limits;
     let names: Vec<&String> = limits.keys().collect();
     assert_eq!(names, ["memory"], "the API server would accept the pod");
     invalid.metadata.uid = None;

@@ -180,11 +180,11 @@ impl Sim {
 
     /// The operator's message about the first Secret that `cluster` names and that does not exist.
     fn missing_user_secret(&self, cluster: &ValidatedCluster) -> Option<String> {
-        let certificates = &cluster.certificates;
-        let client_ca = certificates.client_ca_secret.as_ref();
-        let password = cluster.interface_options.root_password.as_ref();
+        let server = cluster.pod.tls.server_secret.as_ref();
+        let client_ca = cluster.pod.tls.client_ca_secret.as_ref();
+        let password = cluster.pod.interface_options.root_password.as_ref();
         let named = [
-            ("spec.tls.serverSecret", certificates.server_secret.as_ref()),
+            ("spec.tls.serverSecret", server.map(|secret| &secret.name)),
             (
                 "spec.tls.clientCASecret",
                 client_ca.map(|secret| &secret.name),
@@ -194,7 +194,7 @@ impl Sim {
                 password.map(|secret| &secret.name),
             ),
         ];
-        let mounted = cluster.pod_template.mounted_secrets();
+        let mounted = cluster.pod.template.mounted_secrets();
         let mounted = mounted.map(|name| ("spec.podTemplate", Some(name)));
         named.into_iter().chain(mounted).find_map(|(field, name)| {
             let name = name.filter(|name| self.missing_secrets.contains(*name))?;
@@ -345,7 +345,7 @@ impl Sim {
         let cluster = self.spec().for_node(node).at(revision);
         let spec = pod(cluster, node, None).spec.expect("a pod spec");
         Pod {
-            image: cluster.image.clone(),
+            image: cluster.pod.image.clone(),
             memory_limit: capacity::memory_limit(&spec),
             etcd_quota: capacity::flag_bytes(&spec, "--quota-backend-bytes="),
             tenant_quota: capacity::flag_bytes(&spec, "--tenant-quota-bytes="),

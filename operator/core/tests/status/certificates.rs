@@ -172,7 +172,13 @@ fn a_replaced_server_secret_counts_while_the_pods_still_mount_it() {
     let resource = resource("c0ffee", &spec_with_every_secret());
     let old = validate(&resource, &settings(), None).expect("a valid spec");
     let mut cluster = old.clone();
-    cluster.certificates.server_secret = Some("server-2".to_owned());
+    cluster
+        .pod
+        .tls
+        .server_secret
+        .as_mut()
+        .expect("a Secret")
+        .name = "server-2".into();
     cluster.history.last_healthy = Some(old.into());
     let all = Supplied::all(&cluster, false).into_iter();
     let servers = all.filter(|place| place.purpose == Purpose::Server);

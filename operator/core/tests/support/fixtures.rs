@@ -15,6 +15,7 @@ use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
 use standby_operator_core::spec::requests::Requests;
 use standby_operator_core::spec::sites::Sites;
+use standby_operator_core::spec::validate::TrialState;
 use standby_operator_core::tracker::Tracker;
 
 /// The hash of the fixture's pod spec.
@@ -340,5 +341,12 @@ impl ObservationExt for Observation {
             state,
             ..PrimaryLink::default()
         });
+    }
+}
+
+/// The trial of a new spec, while the pods have [`TEMPLATE`].
+pub fn running_trial() -> TrialState {
+    TrialState::Running {
+        fallback: TEMPLATE.into(),
     }
 }

@@ -143,7 +143,8 @@ pub fn retry_spec(sim: &mut Sim) -> bool {
         let pod = sim.pods.get(*name);
         let desired = cluster.desired_for(name);
         let is_outdated = pod.is_some_and(|pod| pod.built_from != desired.built_from);
-        rest.starts_with(*name) || (rest.starts_with("POD") && desired.rolled_back && is_outdated)
+        rest.starts_with(*name)
+            || (rest.starts_with("POD") && desired.trial.is_rolled_back() && is_outdated)
     };
     let name = cluster.wanted.iter().rfind(is_meant).cloned();
     let Some(name) = name.filter(|name| sim.pods.contains_key(name)) else {

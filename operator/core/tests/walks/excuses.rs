@@ -42,8 +42,8 @@ pub fn excuse(
         let proved = proved.filter(|(primary, _)| cluster.group_name_of(primary) == group);
         // A spec that has really failed on its first pod is tried again only on request.
         let desired = cluster.desired_for(name);
-        let has_failed = desired.rolled_back
-            && desired.failed_node.is_none()
+        let has_failed = desired.trial.is_rolled_back()
+            && desired.trial.failed_node().is_none()
             && failed_specs.contains(&desired.built_from);
         let current = (!has_failed).then(|| sim.desired_pod(name));
         let specs = current.iter().chain(proved.map(|(_, pod)| pod));

@@ -244,7 +244,7 @@ impl Walker<'_> {
             let cluster = &walker.sim.round().observation.cluster;
             let mut specs = cluster.wanted.iter().map(|name| cluster.desired_for(name));
             let failed = &walker.checks.failed_specs;
-            specs.any(|spec| spec.rolled_back && failed.contains(&spec.built_from))
+            specs.any(|spec| spec.trial.is_rolled_back() && failed.contains(&spec.built_from))
                 && walker.idle_steps >= PAUSES_MS.len()
         };
         let is_over = |walker: &Self| is_reached(walker) || awaits_request(walker);

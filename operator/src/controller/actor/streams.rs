@@ -66,7 +66,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
     let client_url = |host: &str| {
         cluster
             .profile()
-            .url(cluster.client_tls, &host_port(host, port))
+            .url(cluster.pod.tls.client, &host_port(host, port))
     };
     let ha_url = |node: &str| {
         let profile = cluster.profile();
@@ -75,7 +75,7 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
             "{host}.{}.svc:{}",
             cluster.namespace, profile.forwarding_port?
         );
-        Some(profile.url(cluster.client_tls, &address))
+        Some(profile.url(cluster.pod.tls.client, &address))
     };
     let peer = |(name, ip): &(String, String)| v1::PeerAddress {
         name: name.clone(),

@@ -20,19 +20,19 @@ use crate::k8s::find::Find as _;
 /// Fails if a Secret is missing, lacks a key that the pods mount, or has another certificate's key.
 pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let mut needed = Vec::new();
-    if let Some(name) = &cluster.certificates.server_secret {
+    if let Some(secret) = &cluster.pod.tls.server_secret {
         let keys = vec![KEY_CERTIFICATE, KEY_PRIVATE];
-        needed.push(("spec.tls.serverSecret", name, keys));
+        needed.push(("spec.tls.serverSecret", &secret.name, keys));
     }
-    if let Some(secret) = &cluster.certificates.client_ca_secret {
+    if let Some(secret) = &cluster.pod.tls.client_ca_secret {
         let keys = vec![secret.key.as_str()];
         needed.push(("spec.tls.clientCASecret", &secret.name, keys));
     }
-    if let Some(secret) = &cluster.interface_options.root_password {
+    if let Some(secret) = &cluster.pod.interface_options.root_password {
         let keys = vec![secret.key.as_str()];
         needed.push(("spec.etcd.auth.rootPasswordSecret", &secret.name, keys));
     }
-    let mounted = cluster.pod_template.mounted_secrets();
+    let mounted = cluster.pod.template.mounted_secrets();
     needed.extend(mounted.map(|name| ("spec.podTemplate", name, Vec::new())));
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     for (field, name, keys) in needed {

@@ -41,7 +41,7 @@ pub fn mark_movable(
     for (name, facts) in nodes {
         let Some(pvc) = &mut facts.pvc else { continue };
         let spec = cluster.for_node(name);
-        let one_per_host = spec.spread.hosts != SpreadPolicy::Preferred;
+        let one_per_host = spec.pod.placement.spread.hosts != SpreadPolicy::Preferred;
         pvc.schedulable_elsewhere = hosts.iter().any(|host| {
             is_schedulable(host, spec)
                 && !(one_per_host && used.contains(&(peers(name), host.name_any())))
@@ -91,14 +91,14 @@ pub(super) fn is_selected<'a>(
 }
 
 fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
-    let affinity = &cluster.scheduling.affinity;
+    let (pod, placement) = (&cluster.pod, &cluster.pod.placement);
+    let affinity = &pod.scheduling.affinity;
     let architecture = host.labels().get("kubernetes.io/arch");
-    let runs_image =
-        cluster.architecture.is_none() || cluster.architecture.as_ref() == architecture;
-    let selected = runs_image && is_selected(host, cluster.node_selector.iter(), Some(affinity));
+    let runs_image = pod.architecture.is_none() || pod.architecture.as_ref() == architecture;
+    let selected = runs_image && is_selected(host, placement.node_selector.iter(), Some(affinity));
     let tolerated = |taint: &Taint| {
-        taint.effect == "PreferNoSchedule"
-            || cluster.tolerations.iter().any(|one| tolerates(one, taint))
+        let mut tolerations = placement.tolerations.iter();
+        taint.effect == "PreferNoSchedule" || tolerations.any(|one| tolerates(one, taint))
     };
     let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
     host_ready(host) && !cordoned(host) && selected && taints.into_iter().flatten().all(tolerated)

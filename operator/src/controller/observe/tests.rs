@@ -416,8 +416,8 @@ fn a_local_copy_on_a_shared_host_can_move_only_to_an_eligible_host() {
         (pvc.schedulable_elsewhere, pvc.eligible_hosts)
     };
     let mut cluster = Arc::unwrap_or_clone(one_node_per_host());
-    cluster.node_selector = [("disk".to_owned(), "ssd".to_owned())].into();
-    cluster.architecture = Some("amd64".into());
+    cluster.pod.placement.node_selector = [("disk".to_owned(), "ssd".to_owned())].into();
+    cluster.pod.architecture = Some("amd64".into());
     assert_eq!(estimate(json!({}), &cluster), (true, 2));
     for other in [
         json!({"spec": {"unschedulable": true}}),
@@ -428,7 +428,7 @@ fn a_local_copy_on_a_shared_host_can_move_only_to_an_eligible_host() {
     ] {
         assert_eq!(estimate(other.clone(), &cluster), (false, 1), "{other}");
     }
-    cluster.spread.hosts = standby_api::SpreadPolicy::Preferred;
+    cluster.pod.placement.spread.hosts = standby_api::SpreadPolicy::Preferred;
     assert_eq!(estimate(json!({}), &cluster).1, 0);
 }
 

@@ -11,6 +11,7 @@ use super::volumes::{mounts, site_secret};
 use crate::resources::limits;
 use crate::resources::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::spec::pod_template::CONTAINER;
+use crate::spec::requirements::requirements;
 use crate::spec::validate::ValidatedCluster;
 
 pub(crate) const PORT_NAME_PROBE: &str = "probe";
@@ -24,8 +25,8 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
     };
     Container {
         name: CONTAINER.to_owned(),
-        image: Some(cluster.image.clone()),
-        image_pull_policy: cluster.image_pull_policy.map(pull_policy),
+        image: Some(cluster.pod.image.clone()),
+        image_pull_policy: cluster.pod.image_pull_policy.map(pull_policy),
         args: Some(arguments(cluster, name)),
         env: service_delay(cluster).map(|variable| vec![variable]),
         ports: Some(ports(cluster).map(port).collect()),
@@ -76,7 +77,7 @@ fn service_delay(cluster: &ValidatedCluster) -> Option<EnvVar> {
 }
 
 fn resources(cluster: &ValidatedCluster) -> ResourceRequirements {
-    let mut resources = cluster.resources.clone();
+    let mut resources = requirements(cluster.pod.resources.clone());
     if resources == ResourceRequirements::default() && !cluster.default_requests.is_empty() {
         resources.requests = Some(cluster.default_requests.clone());
     }
@@ -100,12 +101,12 @@ fn ports(cluster: &ValidatedCluster) -> impl Iterator<Item = (&'static str, u16)
 
 /// The node's flags. The memory limit is not among them: the node reads it from its cgroup.
 fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
-    let client_tls = match cluster.client_tls {
+    let client_tls = match cluster.pod.tls.client {
         Client::Mutual => "mutual",
         Client::ServerOnly => "server-only",
         Client::Disabled => "disabled",
     };
-    let reads = match cluster.reads {
+    let reads = match cluster.pod.reads {
         Reads::Leased => "leased",
         Reads::Confirmed => "confirmed",
     };
@@ -118,7 +119,7 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     arguments.extend(ports(cluster).map(|(name, port)| format!("--{name}-listen=0.0.0.0:{port}")));
     arguments.push(format!("--tls-dir={}", limits::TLS_DIR));
     arguments.push(format!("--client-tls={client_tls}"));
-    arguments.extend_from_slice(&cluster.interface_options.flags);
+    arguments.extend_from_slice(&cluster.pod.interface_options.flags);
     arguments.push("--log-format=json".to_owned());
     // Always given, because an image of 0.9.0 has another default.
     arguments.push(format!("--reads={reads}"));
@@ -128,21 +129,21 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     if site_secret(cluster).is_some() {
         arguments.push(format!("--site-dir={}", limits::SITE_DIR));
     }
-    if cluster.certificates.server_secret.is_some() {
+    if cluster.pod.tls.server_secret.is_some() {
         let directory = limits::SERVER_TLS_DIR;
         arguments.push(format!("--cert-file={directory}/{KEY_CERTIFICATE}"));
         arguments.push(format!("--key-file={directory}/{KEY_PRIVATE}"));
     }
-    if cluster.certificates.client_ca_secret.is_some() {
+    if cluster.pod.tls.client_ca_secret.is_some() {
         let directory = limits::CLIENT_CA_DIR;
         arguments.push(format!("--trusted-ca-file={directory}/{KEY_CA}"));
     }
-    if cluster.interface_options.root_password.is_some() {
+    if cluster.pod.interface_options.root_password.is_some() {
         let directory = limits::AUTH_DIR;
         let file = limits::ROOT_PASSWORD_FILE;
         arguments.push(format!("--root-password-file={directory}/{file}"));
     }
-    arguments.extend_from_slice(&cluster.interface_options.optional_flags);
+    arguments.extend_from_slice(&cluster.pod.interface_options.optional_flags);
     arguments
 }
 

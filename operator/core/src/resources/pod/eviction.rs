@@ -46,14 +46,15 @@ pub enum Update {
     Remove,
 }
 
+/// Whether `spec.podMetadata` sets the annotation `key`.
+fn is_annotated(cluster: &ValidatedCluster, key: &str) -> bool {
+    cluster.pod.metadata.annotations.contains_key(key)
+}
+
 /// The update for the pod `name`, whose annotation has the value `current`. Only nodes get one.
 #[must_use]
 pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> Option<Update> {
-    if !is_node(cluster, name)
-        || cluster
-            .pod_annotations
-            .contains_key(ANNOTATION_SAFE_TO_EVICT)
-    {
+    if !is_node(cluster, name) || is_annotated(cluster, ANNOTATION_SAFE_TO_EVICT) {
         return None;
     }
     match (current, serves_without(cluster, name)) {
@@ -72,19 +73,14 @@ pub fn lacks_protection(
 ) -> bool {
     is_node(cluster, name)
         && !annotations.contains_key(ANNOTATION_DO_NOT_DISRUPT)
-        && !cluster
-            .pod_annotations
-            .contains_key(ANNOTATION_DO_NOT_DISRUPT)
+        && !is_annotated(cluster, ANNOTATION_DO_NOT_DISRUPT)
 }
 
 /// Puts a protected copy of each of `variants` ahead of them, for a pod whose volume cannot move. The
 /// originals remain, because an admission policy may forbid the annotation.
 #[must_use]
 pub fn protected_first(cluster: &ValidatedCluster, variants: Vec<Pod>) -> Vec<Pod> {
-    if cluster
-        .pod_annotations
-        .contains_key(ANNOTATION_DO_NOT_DISRUPT)
-    {
+    if is_annotated(cluster, ANNOTATION_DO_NOT_DISRUPT) {
         return variants;
     }
     let mut all = variants.clone();

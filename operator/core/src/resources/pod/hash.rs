@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 use standby_api::{Client, Interface, Reads, Spread};
 
 use super::volumes::site_secret;
+use crate::spec::pod_settings::{PodSettings, is_empty};
 use crate::spec::quantity::thousandths;
 use crate::spec::validate::ValidatedCluster;
 
@@ -21,72 +22,65 @@ pub const LAYOUT_VERSION: u32 = 1;
 ///
 /// The hash covers what the user set, not the finished pod, and omits fields left at their default.
 /// Changing a default or adding a field therefore restarts no pod unless [`LAYOUT_VERSION`] is
-/// raised. A field that is added here must also be added to `spec/pod_fields.rs` and to
-/// `ValidatedCluster::with_pod_spec`, or a rollback would not restore it.
+/// raised.
 #[must_use]
 pub fn built_from(cluster: &ValidatedCluster) -> String {
-    let mut parts = cluster.interface_options.hashed.clone();
-    parts.insert("image", json!(cluster.image));
-    let mut set = |name, value: Value| {
-        let empty = match &value {
-            Value::Null => true,
-            Value::Array(all) => all.is_empty(),
-            Value::Object(all) => all.is_empty(),
-            _ => false,
-        };
-        if !empty {
-            parts.insert(name, value);
-        }
-    };
-    set(
-        "interface",
-        unless_default(&cluster.interface, &Interface::default()),
-    );
-    // Objects store this field, so its hash must not follow the API's default.
-    set("reads", unless_default(&cluster.reads, &Reads::Leased));
-    set(
-        "clientTls",
-        unless_default(&cluster.client_tls, &Client::default()),
-    );
-    set(
-        "spreadHosts",
-        unless_default(&cluster.spread.hosts, &Spread::default().hosts),
-    );
-    set(
-        "spreadZones",
-        unless_default(&cluster.spread.zones, &Spread::default().zones),
-    );
-    set(
-        "neverPromoted",
-        unless_default(&cluster.never_promoted, &false),
-    );
-    set("siteSecret", json!(site_secret(cluster)));
-    set("pullPolicy", json!(cluster.image_pull_policy));
-    set("pullSecrets", json!(cluster.image_pull_secrets));
-    set(
-        "requests",
-        normalized_quantities(cluster.resources.requests.as_ref()),
-    );
-    set(
-        "limits",
-        normalized_quantities(cluster.resources.limits.as_ref()),
-    );
-    set("nodeSelector", json!(cluster.node_selector));
-    set("tolerations", json!(cluster.tolerations));
-    set("priorityClass", json!(cluster.priority_class_name));
-    set("labels", json!(cluster.pod_labels));
-    set("annotations", json!(cluster.pod_annotations));
-    let scheduling = &cluster.scheduling;
-    let certificates = &cluster.certificates;
-    set("affinity", json!(scheduling.affinity));
-    set("spreadConstraints", json!(scheduling.spread_constraints));
-    set("podTemplate", cluster.pod_template.hashed());
-    set("serverSecret", json!(certificates.server_secret));
-    set("clientCaSecret", json!(certificates.client_ca_secret));
+    // The pattern names every field, so that a new one cannot be forgotten.
+    let PodSettings {
+        image,
+        image_pull_policy,
+        image_pull_secrets,
+        resources,
+        placement,
+        metadata,
+        reads,
+        tls,
+        scheduling,
+        template,
+        interface_options,
+        // The architecture follows from the image, and the others enter in their validated form.
+        architecture: _,
+        pinned_image: _,
+        pod_template: _,
+        etcd: _,
+        zeo: _,
+    } = &cluster.pod;
+    let (spread, default) = (&placement.spread, Spread::default());
+    let server_secret = tls.server_secret.as_ref().map(|secret| &secret.name);
+    let optional = [
+        (
+            "interface",
+            unless(&cluster.interface, &Interface::default()),
+        ),
+        ("neverPromoted", unless(&cluster.never_promoted, &false)),
+        ("siteSecret", json!(site_secret(cluster))),
+        // Objects store this field, so its hash must not follow the API's default.
+        ("reads", unless(reads, &Reads::Leased)),
+        ("clientTls", unless(&tls.client, &Client::default())),
+        ("spreadHosts", unless(&spread.hosts, &default.hosts)),
+        ("spreadZones", unless(&spread.zones, &default.zones)),
+        ("pullPolicy", json!(image_pull_policy)),
+        ("pullSecrets", json!(image_pull_secrets)),
+        ("requests", normalized_quantities(&resources.requests)),
+        ("limits", normalized_quantities(&resources.limits)),
+        ("nodeSelector", json!(placement.node_selector)),
+        ("tolerations", json!(placement.tolerations)),
+        ("priorityClass", json!(placement.priority_class_name)),
+        ("labels", json!(metadata.labels)),
+        ("annotations", json!(metadata.annotations)),
+        ("affinity", json!(scheduling.affinity)),
+        ("spreadConstraints", json!(scheduling.spread_constraints)),
+        ("podTemplate", template.hashed()),
+        ("serverSecret", json!(server_secret)),
+        ("clientCaSecret", json!(tls.client_ca_secret)),
+    ];
+    let mut parts = interface_options.hashed.clone();
+    parts.insert("image", json!(image));
+    parts.extend(optional.into_iter().filter(|(_, value)| !is_empty(value)));
     format!("{LAYOUT_VERSION}-{}", hash(&parts))
 }
 
-fn unless_default<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
+fn unless<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
     if value == default {
         Value::Null
     } else {
@@ -95,16 +89,13 @@ fn unless_default<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Va
 }
 
 /// Normalizes quantities to numbers, so that `1Gi` and `1024Mi` hash the same.
-fn normalized_quantities(map: Option<&BTreeMap<String, Quantity>>) -> Value {
+fn normalized_quantities(map: &BTreeMap<String, Quantity>) -> Value {
     let amount = |quantity: &Quantity| match thousandths(quantity) {
         Some(number) => number.to_string(),
         None => quantity.0.clone(),
     };
-    let each = map.into_iter().flatten();
-    json!(
-        each.map(|(name, quantity)| (name, amount(quantity)))
-            .collect::<BTreeMap<_, _>>()
-    )
+    let each = map.iter().map(|(name, quantity)| (name, amount(quantity)));
+    json!(each.collect::<BTreeMap<_, _>>())
 }
 
 fn hash(parts: &BTreeMap<&str, Value>) -> String {

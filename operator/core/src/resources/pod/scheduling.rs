@@ -21,8 +21,8 @@ const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 /// Whether `spread.hosts: Required` is in effect: nodes share a host only for lack of another.
 #[must_use]
 pub fn requires_host_spread(cluster: &ValidatedCluster) -> bool {
-    let mut given = cluster.scheduling.spread_constraints.iter();
-    cluster.spread.hosts == SpreadPolicy::Required
+    let mut given = cluster.pod.scheduling.spread_constraints.iter();
+    cluster.pod.placement.spread.hosts == SpreadPolicy::Required
         && given.all(|constraint| constraint.topology_key != LABEL_HOSTNAME)
 }
 
@@ -90,7 +90,7 @@ pub fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
 }
 
 pub(super) fn tolerations(cluster: &ValidatedCluster) -> Vec<Toleration> {
-    let mut tolerations = cluster.tolerations.clone();
+    let mut tolerations = cluster.pod.placement.tolerations.clone();
     tolerations.extend(HOST_TAINTS.map(|taint| Toleration {
         key: Some(taint.to_owned()),
         operator: Some("Exists".to_owned()),
@@ -102,16 +102,17 @@ pub(super) fn tolerations(cluster: &ValidatedCluster) -> Vec<Toleration> {
 
 /// The host label and the policy of each topology level.
 fn levels(cluster: &ValidatedCluster) -> [(&'static str, SpreadPolicy); 2] {
+    let spread = &cluster.pod.placement.spread;
     [
-        (LABEL_HOSTNAME, cluster.spread.hosts),
-        ("topology.kubernetes.io/zone", cluster.spread.zones),
+        (LABEL_HOSTNAME, spread.hosts),
+        ("topology.kubernetes.io/zone", spread.zones),
     ]
 }
 
 /// The user's affinity, and an anti-affinity for each exclusive level. A spread constraint cannot
 /// leave a pod pending, because it counts only the hosts that exist.
 pub(super) fn affinity(cluster: &ValidatedCluster) -> Option<Affinity> {
-    let mut affinity = cluster.scheduling.affinity.clone();
+    let mut affinity = cluster.pod.scheduling.affinity.clone();
     for (key, policy) in levels(cluster) {
         if policy == SpreadPolicy::Exclusive {
             let apart = affinity.pod_anti_affinity.get_or_insert_default();
@@ -128,7 +129,7 @@ pub(super) fn affinity(cluster: &ValidatedCluster) -> Option<Affinity> {
 
 /// The constraints of `placement.spread`, unless the user has one for the same label, and the user's.
 pub(super) fn spread(cluster: &ValidatedCluster) -> Vec<TopologySpreadConstraint> {
-    let given = &cluster.scheduling.spread_constraints;
+    let given = &cluster.pod.scheduling.spread_constraints;
     let own = levels(cluster)
         .into_iter()
         .filter(|(key, _)| given.iter().all(|other| other.topology_key != *key))

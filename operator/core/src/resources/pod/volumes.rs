@@ -59,17 +59,17 @@ fn secrets(cluster: &ValidatedCluster, pod: &str) -> Vec<SecretMount> {
         site.source.optional = Some(true);
         all.push(site);
     }
-    if let Some(secret) = &cluster.certificates.server_secret {
-        let server = SecretMount::new("standby-server-tls", limits::SERVER_TLS_DIR, secret);
+    if let Some(secret) = &cluster.pod.tls.server_secret {
+        let server = SecretMount::new("standby-server-tls", limits::SERVER_TLS_DIR, &secret.name);
         let server = server.with_key(KEY_CERTIFICATE, KEY_CERTIFICATE);
         all.push(server.with_key(KEY_PRIVATE, KEY_PRIVATE));
     }
-    if let Some(secret) = &cluster.certificates.client_ca_secret {
+    if let Some(secret) = &cluster.pod.tls.client_ca_secret {
         // The Secret may also hold the CA's private key.
         let trusted = SecretMount::new("standby-client-ca", limits::CLIENT_CA_DIR, &secret.name);
         all.push(trusted.with_key(&secret.key, KEY_CA));
     }
-    if let Some(secret) = &cluster.interface_options.root_password {
+    if let Some(secret) = &cluster.pod.interface_options.root_password {
         let auth = SecretMount::new("standby-auth", limits::AUTH_DIR, &secret.name);
         all.push(auth.with_key(&secret.key, limits::ROOT_PASSWORD_FILE));
     }

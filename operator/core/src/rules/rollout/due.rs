@@ -194,10 +194,10 @@ fn may_leave_host(observation: &Observation, facts: &NodeFacts) -> bool {
 /// that stalls the rollout must not spread to pods whose container exited only briefly.
 fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
     let is_failing = |other: &str, facts: &NodeFacts| {
-        let current = Some(&observation.cluster.desired_for(other).built_from);
-        let pod = facts.active_pod().filter(|_| facts.is_active());
-        let is_updated = pod.is_some_and(|pod| pod.built_from.as_ref() == current);
-        is_updated && facts.live().is_none() && !facts.is_host_down()
+        facts.is_active()
+            && trial::has_current_spec(observation, other, facts)
+            && facts.live().is_none()
+            && !facts.is_host_down()
     };
     observation
         .nodes

@@ -48,7 +48,9 @@ impl<'a> Evacuation<'a> {
             could_return: match facts.pod.as_ref().filter(|pod| pod.host.is_some()) {
                 Some(pod) if pod.cordoned => false,
                 // The next pod is like this one, whose toleration may be an admission webhook's.
-                Some(_) if desired.rolled_back || !is_outdated(observation, node) => true,
+                Some(_) if desired.trial.is_rolled_back() || !is_outdated(observation, node) => {
+                    true
+                }
                 _ => desired.tolerates_karpenter,
             },
         })

@@ -94,7 +94,7 @@ impl<'a> Separation<'a> {
         check_volume_is_spare(observation, self.node)?;
         // These replace pods or volumes too, and may separate the copies on the way.
         if cluster.wanted.iter().any(|name| is_due(observation, name))
-            || cluster.desired_for(self.node).last_healthy.is_some()
+            || cluster.desired_for(self.node).trial.fallback().is_some()
             || Evacuation::next(observation).is_some()
             || !in_other_class(observation).is_empty()
         {

@@ -108,7 +108,7 @@ pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
         return has_unknown_spec(observation, name)
             && with_old_spec.any(|other| !other.quota_reached);
     }
-    let old = desired.last_healthy.as_ref();
+    let old = desired.trial.fallback();
     let old = old.and_then(|hash| desired.earlier_limits.get(hash));
     old.is_some_and(|old| has_more_room(report, &desired.limits, old))
         || (report.memory_full.is_some() && with_old_spec.any(|other| other.memory_full.is_none()))

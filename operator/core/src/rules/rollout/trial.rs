@@ -30,19 +30,8 @@
 //! A new node image of the operator is tried in the same way. It enters a cluster's current spec
 //! only once the cluster has a *slot*, which limits how many clusters upgrade at a time.
 //!
-//! # Where the parts are
-//!
-//! | File | Job |
-//! |---|---|
-//! | This one | Decides which nodes are healthy with the current spec, and which pods are held |
-//! | `rules/rollout/due.rs` | Chooses the spec for the replacement of a pod |
-//! | `plan/trials.rs` | Gives a pod that does not work the other spec |
-//! | `tracker/trials.rs` | Remembers which node is under trial while its pod is being replaced |
-//! | `tracker/blame.rs` | Decides whether a failed trial was the fault of the spec |
-//! | `reconciler/pod_specs.rs` | Records the outcomes in the status, where a new leader finds them |
-//! | `spec/last_healthy.rs` | Turns a recorded spec back into settings for pods |
-//! | `reconciler/fleet.rs` | Decides which cluster gets a slot |
-//! | `reconciler/upgrade.rs` | Moves one cluster through the states of an upgrade |
+//! This module decides which nodes are healthy and which pods are held. The planner acts on that
+//! (`plan/trials.rs`) and gives its verdicts, which step the state machine in `reconciler/trial.rs`.
 
 use super::availability::{Serving, is_not_running};
 use super::space::{self, LowLimit};
@@ -74,9 +63,8 @@ pub(crate) enum Hold {
 impl Hold {
     /// The hold of a spec that was rolled back.
     fn after_rollback(desired: &DesiredResources) -> Option<Self> {
-        desired
-            .rolled_back
-            .then(|| Self::RolledBack(desired.failed_node.clone()))
+        let node = || Self::RolledBack(desired.trial.failed_node().cloned());
+        desired.trial.is_rolled_back().then(node)
     }
 
     /// The same for the cluster itself, or else for a group whose nodes may take over.
@@ -116,7 +104,8 @@ impl Hold {
     }
 }
 
-fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
+/// Whether the node has a pod of the current spec.
+pub(crate) fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
     let current = Some(&observation.cluster.desired_for(name).built_from);
     let pod = facts.pod.as_ref();
     pod.is_some_and(|pod| pod.built_from.as_ref() == current)
@@ -142,7 +131,7 @@ pub(crate) fn healthy_with_current_spec(
     observation: &Observation,
 ) -> impl Iterator<Item = &String> {
     let nodes = observation.all_nodes().filter(|(name, facts)| {
-        let failed = observation.cluster.desired_for(name).failed_node.as_ref();
+        let failed = observation.cluster.desired_for(name).trial.failed_node();
         failed.is_none_or(|failed| failed == *name || !observation.wanted(failed))
             && has_current_spec(observation, name, facts)
             && check_healthy(observation, name, facts).is_ok()
@@ -169,7 +158,7 @@ pub(crate) fn share_spec(observation: &Observation, one: &str, other: &str) -> b
 /// trial.
 pub(crate) fn fallback<'a>(observation: &'a Observation, name: &str) -> Option<&'a String> {
     let desired = observation.cluster.desired_for(name);
-    let last_healthy = desired.last_healthy.as_ref()?;
+    let last_healthy = desired.trial.fallback()?;
     // The status records a passed trial only after this plan, so the nodes are checked too.
     let has_passed =
         proving_current_spec(observation).any(|other| share_spec(observation, name, other));
@@ -220,10 +209,7 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
     let cluster = &observation.cluster;
     let desired = cluster.desired_for(name);
     // A spec that has failed only on another node can still give a full store the space that it needs.
-    let has_failed_elsewhere = desired
-        .failed_node
-        .as_ref()
-        .is_some_and(|node| node != name);
+    let has_failed_elsewhere = desired.trial.failed_node().is_some_and(|node| node != name);
     // A retry that has succeeded may be waiting for the rest of the update to bring writes back.
     let is_retried =
         || healthy_with_current_spec(observation).any(|other| share_spec(observation, name, other));
@@ -237,7 +223,7 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
         .node(name)
         .is_some_and(|facts| facts.never_promoted);
     let is_in_group = never_promoted && cluster.group_name_of(name) != GroupName::Own;
-    let cluster_needs_trial = cluster.desired.last_healthy.is_some();
+    let cluster_needs_trial = cluster.desired.trial.fallback().is_some();
     (is_in_group && cluster_needs_trial).then_some(Hold::ClusterFirst)
 }
 

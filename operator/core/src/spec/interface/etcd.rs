@@ -5,11 +5,12 @@ use std::ops::RangeInclusive;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::{EtcdOptions, StandbyClusterSpec};
+use standby_api::EtcdOptions;
 
 use super::InterfaceOptions;
 use crate::spec::invalid::{Invalid, check_range, or_error};
 use crate::spec::quantity;
+use crate::spec::validated::ValidatedStorage;
 
 const QUOTA_BYTES: RangeInclusive<u64> = (16 << 20)..=(1 << 40);
 const REQUEST_BYTES: RangeInclusive<u64> = (1 << 10)..=(16 << 20);
@@ -18,13 +19,13 @@ const REVISIONS: RangeInclusive<i64> = 1..=1_000_000_000;
 const TXN_OPS: RangeInclusive<i64> = 1..=1_000_000;
 
 pub(super) fn validate(
-    spec: &StandbyClusterSpec,
-    size_bytes: u64,
+    etcd: &EtcdOptions,
+    storage: Option<&ValidatedStorage>,
     errors: &mut Vec<Invalid>,
 ) -> InterfaceOptions {
-    let etcd = &spec.etcd;
+    let size_bytes = storage.map_or(u64::MAX, |storage| storage.size_bytes);
     let mut options = InterfaceOptions::default();
-    let quota = quota(spec, size_bytes, errors);
+    let quota = quota(etcd, storage, errors);
     // The default quota follows the actual disk size. Changing `storage.size` then restarts no pod,
     // and a volume that cannot be expanded keeps a quota that fits it.
     let value = quota.map_or_else(|| "half-disk".to_owned(), |bytes| bytes.to_string());
@@ -46,7 +47,7 @@ pub(super) fn validate(
     let txn_ops = etcd.max_txn_ops;
     let txn_ops = txn_ops.and_then(|given| within("spec.etcd.maxTxnOps", given, &TXN_OPS, errors));
     let store_bytes = quota.unwrap_or_else(|| default_quota(size_bytes));
-    let tenant_bytes = tenant_quota(spec, store_bytes, retention_ms, errors);
+    let tenant_bytes = tenant_quota(etcd, store_bytes, retention_ms, errors);
     options.tenant_quota_bytes = tenant_bytes;
     for (key, flag, value) in [
         (
@@ -72,21 +73,25 @@ pub(super) fn validate(
     options
 }
 
-fn quota(spec: &StandbyClusterSpec, size_bytes: u64, errors: &mut Vec<Invalid>) -> Option<u64> {
-    let fits = |bytes: &u64| (1..size_bytes).contains(bytes);
-    if let Some(given) = spec.etcd.quota_backend_bytes {
-        if spec.etcd.quota.is_some() {
+fn quota(
+    etcd: &EtcdOptions,
+    storage: Option<&ValidatedStorage>,
+    errors: &mut Vec<Invalid>,
+) -> Option<u64> {
+    let fits = |bytes: &u64| *bytes > 0 && storage.is_none_or(|it| *bytes < it.size_bytes);
+    if let Some(given) = etcd.quota_backend_bytes {
+        if etcd.quota.is_some() {
             let problem = "must set only one of quota and quotaBackendBytes";
             errors.push(Invalid::field("spec.etcd", problem));
         }
         let bytes = u64::try_from(given).ok().filter(fits);
         if bytes.is_none() {
-            let size = spec.storage.size.0.clone();
+            let size = storage?.size.0.clone();
             errors.push(Invalid::Quota { size, given });
         }
         return bytes;
     }
-    let given = spec.etcd.quota.as_ref()?;
+    let given = etcd.quota.as_ref()?;
     let bytes = size(given).filter(|bytes| QUOTA_BYTES.contains(bytes) && fits(bytes));
     let expected = "a quantity from 16Mi to 1Ti that is less than storage.size";
     or_error(bytes, "spec.etcd.quota", expected, given, errors)
@@ -99,14 +104,14 @@ pub(crate) fn default_quota(size_bytes: u64) -> u64 {
 
 /// A full tenant needs headroom to clean up, so its quota must leave much of the store free.
 fn tenant_quota(
-    spec: &StandbyClusterSpec,
+    etcd: &EtcdOptions,
     store_bytes: u64,
     retention_ms: Option<u64>,
     errors: &mut Vec<Invalid>,
 ) -> Option<u64> {
-    let given = spec.etcd.tenant_quota.as_ref()?;
+    let given = etcd.tenant_quota.as_ref()?;
     let field = "spec.etcd.tenantQuota";
-    if spec.etcd.auth.is_none() || retention_ms.is_none_or(|ms| ms == 0) {
+    if etcd.auth.is_none() || retention_ms.is_none_or(|ms| ms == 0) {
         let problem = "needs etcd.auth, which tells tenants apart, and an etcd.autoCompactionRetention above 0s, \
                        which frees what they delete";
         errors.push(Invalid::field(field, problem));

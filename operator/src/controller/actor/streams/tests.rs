@@ -54,11 +54,8 @@ fn pushed_urls_follow_the_interface_and_the_tls_mode() {
         (Interface::Etcd, Client::Disabled, "http", 2379),
         (Interface::Zeo, Client::Mutual, "zeo", 8100),
     ] {
-        let cluster = ValidatedCluster {
-            interface,
-            client_tls,
-            ..with_heartbeat(250)
-        };
+        let mut cluster = with_heartbeat(250);
+        (cluster.interface, cluster.pod.tls.client) = (interface, client_tls);
         let push = push_view(&cluster, &commands, "db-1");
         assert_eq!(push.client_url, format!("{scheme}://db-rw.shop.svc:{port}"));
         assert_eq!(

@@ -243,7 +243,9 @@ async fn a_working_pod_is_kept_while_its_replacement_lacks_a_secret() {
     });
     let context = context_of(client, context().0.caches);
     let mut cluster = cluster();
-    cluster.certificates.server_secret = Some("later".into());
+    cluster.pod.tls.server_secret = Some(standby_api::ServerSecret {
+        name: "later".into(),
+    });
     let result = check_replacement(&context, &cluster, "db-1", Revision::Desired).await;
     assert_eq!(
         result.unwrap_err().to_string(),
@@ -268,7 +270,7 @@ async fn a_refused_pod_is_created_from_the_other_spec() {
         let (context, writes) = api(ZONE, admit).await;
         let mut current = cluster();
         let mut old = cluster();
-        (current.image, old.image) = (desired.into(), healthy.into());
+        (current.pod.image, old.pod.image) = (desired.into(), healthy.into());
         current.history.last_healthy = Some(Box::new(old));
         create(&context, &current, "db-1", revision, false)
             .await
@@ -290,7 +292,7 @@ async fn a_pod_records_its_eligible_hosts_and_shares_one_only_under_required() {
     ] {
         let (context, writes) = api(ZONE, |_| 200).await;
         let mut cluster = cluster();
-        cluster.spread.hosts = policy;
+        cluster.pod.placement.spread.hosts = policy;
         let created = create(
             &context,
             &cluster,

@@ -82,9 +82,10 @@ async fn a_foreign_object_is_left_alone_and_no_relay_starts() {
 #[tokio::test]
 async fn relays_get_a_new_default_request_only_with_a_new_image() {
     let (context, store) = storing_context(&[]);
-    let with_image = |image: &str| ValidatedCluster {
-        image: image.into(),
-        ..with_relay()
+    let with_image = |image: &str| {
+        let mut cluster = with_relay();
+        cluster.pod.image = image.into();
+        cluster
     };
     let path = "/spec/template/spec/containers/0/resources/requests/cpu";
     relay(&context, &with_image("old")).await.unwrap();

@@ -12,7 +12,9 @@ use crate::test_support::{cluster, context, failure, serve};
 async fn checked(code: u16, body: Value) -> Result<(), String> {
     let (context, mut server) = context();
     let mut cluster = cluster();
-    cluster.certificates.server_secret = Some("ours".into());
+    cluster.pod.tls.server_secret = Some(standby_api::ServerSecret {
+        name: "ours".into(),
+    });
     let (result, _) = tokio::join!(check(&context, &cluster), serve(&mut server, code, body));
     result.map_err(|error| error.to_string())
 }

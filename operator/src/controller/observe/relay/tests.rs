@@ -1,6 +1,5 @@
 use serde_json::{Value, from_value, json};
 use standby_operator_core::resources::relay::daemon_set;
-use standby_operator_core::spec::validate::ValidatedCluster;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -28,11 +27,9 @@ fn pod(host: &str, ready: &str) -> Value {
 
 #[test]
 fn every_host_without_a_ready_relay_is_found_with_the_cause() {
-    let cluster = ValidatedCluster {
-        relay: Some(Box::default()),
-        architecture: Some("amd64".into()),
-        ..cluster()
-    };
+    let mut cluster = cluster();
+    cluster.relay = Some(Box::default());
+    cluster.pod.architecture = Some("amd64".into());
     let template = daemon_set(&cluster).unwrap().spec.template.spec;
     let plain = ["covered", "updating", "evicted", "crashed", "quota", "full"];
     let mut hosts = plain
