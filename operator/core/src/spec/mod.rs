@@ -10,6 +10,7 @@ pub mod last_healthy;
 pub mod pod_settings;
 pub mod pod_template;
 pub mod policy;
+pub mod references;
 pub mod relay;
 pub mod requests;
 pub(crate) mod requirements;

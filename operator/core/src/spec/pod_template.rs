@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::embedded::{self, members};
 use super::invalid::Invalid;
+use super::references::{self, Reference};
 
 /// The name of the node's container.
 pub const CONTAINER: &str = "node";
@@ -75,24 +76,10 @@ impl PodTemplate {
         }
     }
 
-    /// The Secrets that must exist before the pod can start. The kubelet skips a volume that no
-    /// container mounts. A Secret for a variable is left out, because a CSI driver may create it
-    /// only for a pod that mounts its volume.
-    pub fn mounted_secrets(&self) -> impl Iterator<Item = &String> {
-        self.0.iter().flat_map(|overlay| {
-            let containers = overlay
-                .init_containers
-                .iter()
-                .flatten()
-                .chain(&overlay.containers);
-            let mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
-            let volumes = overlay.volumes.iter().flatten();
-            volumes
-                .filter(move |volume| mounts.clone().any(|mount| mount.name == volume.name))
-                .filter_map(|volume| volume.secret.as_ref())
-                .filter(|secret| secret.optional != Some(true))
-                .filter_map(|secret| secret.secret_name.as_ref())
-        })
+    /// The objects that must exist before the pod can start.
+    #[must_use]
+    pub fn references(&self) -> Vec<Reference<'_>> {
+        self.0.as_deref().map_or_default(references::of)
     }
 
     /// The overlay as it enters the pod hash; null if there is none.

@@ -212,12 +212,32 @@ fn only_a_full_tenant_gets_its_higher_quota_outside_the_window() {
 
 #[test]
 fn a_missing_secret_costs_no_working_pod() {
-    assert_waits_for_secret(&json!({"tls": {"serverSecret": {"name": "later"}}}));
+    assert_waits_for(
+        "Secret",
+        &json!({"tls": {"serverSecret": {"name": "later"}}}),
+    );
 }
 
 #[test]
 fn a_missing_secret_of_the_pod_template_costs_no_working_pod() {
-    assert_waits_for_secret(&with_volume("secret", &json!({"secretName": "later"})));
+    assert_waits_for(
+        "Secret",
+        &with_volume("secret", &json!({"secretName": "later"})),
+    );
+}
+
+#[test]
+fn a_missing_config_map_costs_no_working_pod() {
+    assert_waits_for(
+        "ConfigMap",
+        &with_volume("configMap", &json!({"name": "later"})),
+    );
+}
+
+/// A volume that fails to mount while `secret` is missing, which the operator does not check.
+fn with_csi_volume(secret: &str) -> Value {
+    let source = json!({"driver": "example.org", "nodePublishSecretRef": {"name": secret}});
+    with_volume("csi", &source)
 }
 
 fn with_volume(kind: &str, source: &Value) -> Value {
@@ -227,14 +247,15 @@ fn with_volume(kind: &str, source: &Value) -> Value {
     }}})
 }
 
-fn assert_waits_for_secret(patch: &Value) {
+fn assert_waits_for(kind: &str, patch: &Value) {
     let mut sim = running(2, &json!({}));
     sim.missing_secrets.insert("later".into());
     sim.patch(patch);
     run_for(&mut sim, 66);
     let lost = (sim.pod_deletions, sim.writes.blocked);
     assert_eq!(lost, (0, 0), "{}", sim.text);
-    assert_stalled(&sim, "True/ObjectRefused", &["Secret later does not exist"]);
+    let message = format!("{kind} later does not exist");
+    assert_stalled(&sim, "True/ObjectRefused", &[&message]);
     sim.missing_secrets.clear();
     run_for(&mut sim, 30);
     assert_recovers(&mut sim);
@@ -245,7 +266,7 @@ fn assert_waits_for_secret(patch: &Value) {
 fn a_volume_that_cannot_be_mounted_stops_writes_for_a_minute_at_a_time() {
     let mut sim = running(2, &json!({}));
     sim.missing_secrets.insert("later".into());
-    sim.patch(&with_volume("configMap", &json!({"name": "later"})));
+    sim.patch(&with_csi_volume("later"));
     let mut stopped_ms = 0;
     for _ in 0..300_000 / STEP_MS {
         sim.step();
@@ -281,7 +302,7 @@ fn a_full_primary_does_not_prove_a_low_quota() {
 /// Starts a harmless update of two nodes, and lets `fault` strike once it has deleted `pods` pods.
 /// After `seconds` and `repair`, the update must finish by itself.
 fn assert_update_survives(pods: u32, seconds: u64, fault: fn(&mut Sim), repair: fn(&mut Sim)) {
-    let mut sim = running(2, &with_volume("configMap", &json!({"name": "settings"})));
+    let mut sim = running(2, &with_csi_volume("settings"));
     sim.set_image("node:2");
     for _ in 0..30 {
         if sim.pod_deletions < pods {

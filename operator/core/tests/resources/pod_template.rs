@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use standby_operator_core::resources::pod::pod;
 use standby_operator_core::spec::validate::validate_for_failover;
 
-use super::objects::{assert_refused, pod_with, resource, settings, spec_with};
+use super::objects::{assert_refused, pod_with, resource, settings, spec_with, valid_with};
 
 fn template(spec: &Value) -> Value {
     json!({ "podTemplate": { "spec": spec } })
@@ -172,5 +172,44 @@ fn an_invalid_overlay_never_reaches_a_recreated_pod() {
     assert_eq!(
         json!(pod(&salvaged, "db-1", None)),
         pod_with(&json!({}), "db-1")
+    );
+}
+
+#[test]
+fn a_template_needs_the_objects_that_the_kubelet_waits_for() {
+    let items = json!([{"key": "crl", "path": "crl"}]);
+    let mounts = ["a", "b", "c", "d"].map(|name| json!({"name": name, "mountPath": name}));
+    let spec = json!({
+        "volumes": [
+            {"name": "a", "configMap": {"name": "mounted", "items": items}},
+            {"name": "b", "configMap": {"name": "optional", "optional": true}},
+            {"name": "c", "secret": {"secretName": "secret"}},
+            {"name": "d", "projected": {"sources": [
+                {"secret": {"name": "projected", "items": items}},
+                {"configMap": {"name": "projected"}},
+            ]}},
+            {"name": "e", "configMap": {"name": "unmounted"}},
+        ],
+        "initContainers": [{"name": "init", "image": "init", "envFrom": [
+            {"configMapRef": {"name": "variables"}},
+            {"secretRef": {"name": "synced"}},
+        ]}],
+        "containers": [{"name": "node", "volumeMounts": mounts, "env": [
+            {"name": "TZ", "valueFrom": {"configMapKeyRef": {"name": "variable", "key": "zone"}}},
+        ]}],
+    });
+    let cluster = valid_with(&template(&spec));
+    let references = cluster.pod.template.references().into_iter();
+    let references = references.map(|it| format!("{} {} {:?}", it.kind, it.name, it.keys));
+    assert_eq!(
+        references.collect::<Vec<_>>(),
+        [
+            r#"ConfigMap mounted ["crl"]"#,
+            "Secret secret []",
+            r#"Secret projected ["crl"]"#,
+            "ConfigMap projected []",
+            "ConfigMap variables []",
+            r#"ConfigMap variable ["zone"]"#,
+        ]
     );
 }

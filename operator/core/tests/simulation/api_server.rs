@@ -13,6 +13,7 @@ use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWri
 use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, Task};
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
 use standby_operator_core::spec::last_healthy::Revision;
+use standby_operator_core::spec::references::Kind;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
 
@@ -178,7 +179,7 @@ impl Sim {
         }
     }
 
-    /// The operator's message about the first Secret that `cluster` names and that does not exist.
+    /// The operator's message about the first object that `cluster` names and that does not exist.
     fn missing_user_secret(&self, cluster: &ValidatedCluster) -> Option<String> {
         let server = cluster.pod.tls.server_secret.as_ref();
         let client_ca = cluster.pod.tls.client_ca_secret.as_ref();
@@ -194,14 +195,18 @@ impl Sim {
                 password.map(|secret| &secret.name),
             ),
         ];
-        let mounted = cluster.pod.template.mounted_secrets();
-        let mounted = mounted.map(|name| ("spec.podTemplate", Some(name)));
-        named.into_iter().chain(mounted).find_map(|(field, name)| {
-            let name = name.filter(|name| self.missing_secrets.contains(*name))?;
-            Some(format!(
-                "{field}: Secret {name} does not exist, so new pods cannot start"
-            ))
-        })
+        let named = named.map(|(field, name)| (field, Kind::Secret, name));
+        let mounted = cluster.pod.template.references().into_iter();
+        let mounted = mounted.map(|object| ("spec.podTemplate", object.kind, Some(object.name)));
+        named
+            .into_iter()
+            .chain(mounted)
+            .find_map(|(field, kind, name)| {
+                let name = name.filter(|name| self.missing_secrets.contains(*name))?;
+                Some(format!(
+                    "{field}: {kind} {name} does not exist, so new pods cannot start"
+                ))
+            })
     }
 
     /// Executes the actions that concern the nodes that may take over, and reports the outcome.

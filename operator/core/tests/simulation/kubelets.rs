@@ -179,10 +179,13 @@ impl Sim {
         let maps = volumes
             .clone()
             .filter_map(|volume| volume.config_map.as_ref());
+        let of_drivers = (volumes.clone())
+            .filter_map(|volume| volume.csi.as_ref()?.node_publish_secret_ref.as_ref());
         let mut secrets = volumes
             .filter_map(|volume| volume.secret.as_ref())
             .filter(|secret| secret.optional != Some(true))
             .filter_map(|secret| secret.secret_name.as_ref())
+            .chain(of_drivers.map(|secret| &secret.name))
             .chain(maps.map(|map| &map.name));
         pod.last_run.is_none() && secrets.any(|name| self.missing_secrets.contains(name))
     }

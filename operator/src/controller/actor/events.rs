@@ -26,7 +26,7 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         StepError::LeftOver { .. } => {
             Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
         }
-        StepError::UserSecret { .. }
+        StepError::UserObject { .. }
         | StepError::NodeVolume { .. }
         | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }

@@ -25,6 +25,7 @@ mod tests;
 
 use standby_operator_core::reconciler::RecordError;
 use standby_operator_core::resources::pki::PkiError;
+use standby_operator_core::spec::references::Kind;
 
 use crate::k8s::call::ApiError;
 
@@ -109,13 +110,15 @@ replace it with the tool that did"
         /// What is missing, and how to provide it.
         why: String,
     },
-    /// A Secret that the spec names is missing or incomplete.
-    #[error("{field}: Secret {secret} {problem}, so new pods cannot start")]
-    UserSecret {
+    /// A Secret or `ConfigMap` that the spec names is missing or incomplete.
+    #[error("{field}: {kind} {name} {problem}, so new pods cannot start")]
+    UserObject {
         /// The field that names it.
         field: &'static str,
+        /// Its kind.
+        kind: Kind,
         /// Its name.
-        secret: String,
+        name: String,
         /// What is wrong with it.
         problem: String,
     },

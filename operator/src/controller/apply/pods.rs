@@ -77,8 +77,8 @@ pub(super) async fn create(
     }
 }
 
-/// Checks that the successor of the node's pod has its Secrets, and by a dry run that the API server
-/// would accept it.
+/// Checks that the successor of the node's pod has its Secrets and `ConfigMap`s, and by a dry run that
+/// the API server would accept it.
 pub(super) async fn check_replacement(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -88,7 +88,7 @@ pub(super) async fn check_replacement(
     let cluster = cluster.for_node(node).at(revision);
     // The API server accepts a pod whose Secret is missing, but that pod never starts.
     match user_secrets::check(context, cluster).await {
-        Err(error @ StepError::UserSecret { .. }) => {
+        Err(error @ StepError::UserObject { .. }) => {
             let (node, why) = (node.to_owned(), error.to_string());
             return Err(StepError::PodCannotStart { node, why });
         }

@@ -1,7 +1,7 @@
-//! Checks the Secrets that the spec names. A pod that lacks one only stays in `ContainerCreating`,
-//! and its status does not say why. Nor does the operator renew the certificates in them.
+//! Checks the Secrets and `ConfigMap`s that the spec names. A pod that lacks one only stays in
+//! `ContainerCreating`, and its status does not say why. Nor does the operator renew the certificates in them.
 
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::Api;
 use rustls::InconsistentKeys;
 use rustls::pki_types::pem::PemObject as _;
@@ -10,6 +10,7 @@ use rustls::sign::CertifiedKey;
 use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::resources::meta;
 use standby_operator_core::resources::secret::{KEY_CERTIFICATE, KEY_PRIVATE};
+use standby_operator_core::spec::references::{Kind, Reference};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::StepError;
@@ -17,7 +18,7 @@ use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
 use crate::k8s::find::Find as _;
 
-/// Fails if a Secret is missing, lacks a key that the pods mount, or has another certificate's key.
+/// Fails if an object is missing, lacks a key that the pods mount, or has another certificate's key.
 pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
     let mut needed = Vec::new();
     if let Some(secret) = &cluster.pod.tls.server_secret {
@@ -32,21 +33,62 @@ pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Resu
         let keys = vec![secret.key.as_str()];
         needed.push(("spec.etcd.auth.rootPasswordSecret", &secret.name, keys));
     }
-    let mounted = cluster.pod.template.mounted_secrets();
-    needed.extend(mounted.map(|name| ("spec.podTemplate", name, Vec::new())));
     let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     for (field, name, keys) in needed {
         let what = format!("read Secret {name}");
         let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
         if let Some(problem) = problem(found, &keys) {
-            return Err(StepError::UserSecret {
+            return Err(StepError::UserObject {
                 field,
-                secret: name.clone(),
+                kind: Kind::Secret,
+                name: name.clone(),
                 problem,
             });
         }
     }
+    for reference in cluster.pod.template.references() {
+        check_reference(context, &cluster.namespace, reference).await?;
+    }
     Ok(())
+}
+
+/// The operator does not know what the user's containers read, so an empty value counts as present.
+async fn check_reference(
+    context: &Context,
+    namespace: &str,
+    Reference { kind, name, keys }: Reference<'_>,
+) -> Result<(), StepError> {
+    let (client, what) = (context.client.clone(), format!("read {kind} {name}"));
+    let present: Option<Vec<String>> = match kind {
+        Kind::Secret => {
+            let secrets: Api<Secret> = Api::namespaced(client, namespace);
+            let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
+            found.map(|secret| secret.data.unwrap_or_default().into_keys().collect())
+        }
+        Kind::ConfigMap => {
+            let maps: Api<ConfigMap> = Api::namespaced(client, namespace);
+            let found = call_api(BACKGROUND, what, maps.find(name)).await?;
+            found.map(|map| {
+                let binary = map.binary_data.unwrap_or_default().into_keys();
+                binary
+                    .chain(map.data.unwrap_or_default().into_keys())
+                    .collect()
+            })
+        }
+    };
+    let problem = match present {
+        None => "does not exist".to_owned(),
+        Some(present) => match keys.into_iter().find(|key| !present.contains(key)) {
+            Some(missing) => format!("has no {missing}"),
+            None => return Ok(()),
+        },
+    };
+    Err(StepError::UserObject {
+        field: "spec.podTemplate",
+        kind,
+        name: name.clone(),
+        problem,
+    })
 }
 
 /// Reads when the `supplied` certificates expire, leaving out those that the operator renews.

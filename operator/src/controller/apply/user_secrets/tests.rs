@@ -49,3 +49,40 @@ async fn a_certificate_beside_another_key_is_named() {
     let error = checked(200, with_key_of(&other)).await.unwrap_err();
     assert!(error.contains("tls.key that does not belong"), "{error}");
 }
+
+#[tokio::test]
+async fn a_missing_object_or_key_of_the_pod_template_is_named() {
+    let (name, key) = ("ours".to_owned(), "crl".to_owned());
+    let with = |field: &str| json!({"metadata": {"name": "ours"}, field: {"crl": ""}});
+    let empty = json!({"metadata": {"name": "ours"}});
+    for (kind, code, body, problem) in [
+        (
+            Kind::ConfigMap,
+            404,
+            failure(404, "NotFound"),
+            Some("ConfigMap ours does not exist"),
+        ),
+        (
+            Kind::ConfigMap,
+            200,
+            empty.clone(),
+            Some("ConfigMap ours has no crl"),
+        ),
+        (Kind::ConfigMap, 200, with("data"), None),
+        (Kind::ConfigMap, 200, with("binaryData"), None),
+        (Kind::Secret, 200, empty, Some("Secret ours has no crl")),
+        (Kind::Secret, 200, with("data"), None),
+    ] {
+        let (context, mut server) = context();
+        let reference = Reference {
+            kind,
+            name: &name,
+            keys: vec![&key],
+        };
+        let checked = check_reference(&context, "shop", reference);
+        let (result, _) = tokio::join!(checked, serve(&mut server, code, body));
+        let expected =
+            problem.map(|it| format!("spec.podTemplate: {it}, so new pods cannot start"));
+        assert_eq!(result.err().map(|error| error.to_string()), expected);
+    }
+}
