@@ -249,6 +249,9 @@ pub trait Host: Send + Sync + 'static {
     /// Publishes whether a tenant has reached its own quota.
     fn set_tenant_full(&self, _full: bool) {}
 
+    /// Publishes whether a tenant counts as full because memory is short.
+    fn set_tenant_lacks_memory(&self, _lacks: bool) {}
+
     /// Publishes the memory that the state takes, the lowest memory limit at which it would fit, and
     /// whether writes are refused because of it. Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool;

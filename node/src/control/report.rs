@@ -111,6 +111,11 @@ impl Session {
                 .quota_used_percent
                 .load(Ordering::Relaxed),
             tenant_full: self.shared.interface.tenant_full.load(Ordering::Relaxed),
+            tenant_lacks_memory: self
+                .shared
+                .interface
+                .tenant_lacks_memory
+                .load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state.disk_bytes),
             blob_bytes: *self.shared.disk.blob_bytes.lock(),
             awaits_conversion: false,

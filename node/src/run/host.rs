@@ -46,6 +46,11 @@ impl Host for NodeHost {
         tenant_full.store(full, Ordering::Relaxed);
     }
 
+    fn set_tenant_lacks_memory(&self, lacks: bool) {
+        let lacks_memory = &self.shared.interface.tenant_lacks_memory;
+        lacks_memory.store(lacks, Ordering::Relaxed);
+    }
+
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool {
         let memory = &self.shared.memory;
         memory.state_bytes.store(state_bytes, Ordering::Relaxed);

@@ -131,6 +131,7 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         inodes_low: report.inodes_low,
         quota_used_percent: report.quota_used_percent,
         tenant_full: report.tenant_full,
+        tenant_lacks_memory: report.tenant_lacks_memory,
         data_bytes: report.data_bytes,
         blob_bytes: report.blob_bytes,
         memory_needed_bytes: report.memory_needed_bytes,

@@ -28,6 +28,7 @@ pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_di
         }
         publish_memory(node.view().memory(), &*host);
         host.set_tenant_full(node.has_full_tenant());
+        host.set_tenant_lacks_memory(node.has_tenant_lacking_memory());
         let reached = node.is_quota_reached();
         if host.set_quota_reached(reached) != reached {
             let quota_bytes = node.quota_bytes();

@@ -109,6 +109,17 @@ impl<R: Replication<Outcome>> Node<R> {
             .any(|usage| usage.disk_bytes >= usage.quota_bytes)
     }
 
+    /// Whether a tenant is limited by the memory for keys, so that a higher memory limit would help it.
+    pub(crate) fn has_tenant_lacking_memory(&self) -> bool {
+        let Some(ledger) = self.view().ledger() else {
+            return false;
+        };
+        ledger
+            .tenants()
+            .filter_map(|(_, stored)| self.standing(stored, 0))
+            .any(|standing| standing.lacks_memory())
+    }
+
     pub(super) fn may_be_full(&self, user: &str) -> bool {
         self.overall_standing(user)
             .is_some_and(|standing| standing.is_full())

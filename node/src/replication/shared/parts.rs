@@ -187,6 +187,8 @@ pub struct InterfaceShared {
     pub quota_used_percent: AtomicU32,
     /// A tenant has reached its own quota.
     pub tenant_full: AtomicBool,
+    /// A tenant counts as full because memory is short.
+    pub tenant_lacks_memory: AtomicBool,
     /// What a ZEO server last published.
     pub zeo: Mutex<Option<ZeoStatus>>,
     /// The port that forwards requests is served.

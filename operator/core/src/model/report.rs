@@ -215,6 +215,8 @@ pub struct StorageReport {
     pub quota_used_percent: u32,
     /// An etcd tenant has reached its quota.
     pub tenant_full: bool,
+    /// An etcd tenant counts as full because memory for keys is short.
+    pub tenant_lacks_memory: bool,
     /// The size of the state, without the log and ZEO's blobs. Zero if the node does not report it.
     pub data_bytes: u64,
     /// The disk space of ZEO's blobs, if the node has measured it.

@@ -211,6 +211,44 @@ fn only_a_full_tenant_gets_its_higher_quota_outside_the_window() {
 }
 
 #[test]
+fn only_a_tenant_that_lacks_memory_gets_a_higher_limit_outside_the_window() {
+    let limit = |memory: &str| json!({"resources": {"limits": {"memory": memory}}});
+    let mut spec = limit("1Gi");
+    spec["etcd"] = json!({
+        "tenantQuota": "16Mi",
+        "autoCompactionRetention": "5m",
+        "auth": {"rootPasswordSecret": {"name": "root"}},
+    });
+    for nodes in 1..=3 {
+        let mut sim = running(nodes, &spec);
+        sim.set_window(false);
+        let mut at_quota = sim.clone();
+        at_quota.store.tenant = 16 * MIB;
+        at_quota.patch(&limit("2Gi"));
+        at_quota.settle();
+        assert_eq!(at_quota.pod_deletions, 0, "{}", at_quota.text);
+
+        sim.store.tenant_memory = 1_200 * MIB;
+        sim.patch(&json!({"etcd": {"tenantQuota": "64Mi"}}));
+        sim.settle();
+        assert_eq!(sim.pod_deletions, 0, "{}", sim.text);
+        let mut without_status = sim.clone();
+        without_status
+            .resource
+            .status
+            .as_mut()
+            .expect("a status")
+            .rollout = None;
+        without_status.restart_operator();
+        for mut sim in [sim, without_status] {
+            sim.patch(&limit("2Gi"));
+            assert_recovers(&mut sim);
+            assert!(!sim.tenant_lacks_memory(&sim.primary()), "{}", sim.text);
+        }
+    }
+}
+
+#[test]
 fn a_missing_secret_costs_no_working_pod() {
     assert_waits_for(
         "Secret",

@@ -17,6 +17,8 @@ pub struct Store {
     pub disk: u64,
     /// What the largest tenant stores.
     pub tenant: u64,
+    /// The smallest memory limit at which that tenant may grow.
+    pub tenant_memory: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -121,6 +123,13 @@ impl Sim {
             || (self.store.data >= self.quota_bytes(name) && raises_quota)
             || (self.exhausted_memory_limit(name).is_some() && new.memory_limit > old.memory_limit)
             || (self.is_tenant_full(name) && new.tenant_quota > old.tenant_quota)
+            || (self.tenant_lacks_memory(name) && new.memory_limit > old.memory_limit)
+    }
+
+    /// Whether the node's memory limit makes the largest tenant count as full.
+    pub fn tenant_lacks_memory(&self, name: &str) -> bool {
+        let limit = self.pods[name].memory_limit;
+        limit.is_some_and(|limit| limit < self.store.tenant_memory)
     }
 
     /// Whether the node would refuse the writes of the largest tenant as the primary.

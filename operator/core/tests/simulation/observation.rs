@@ -235,6 +235,7 @@ impl Sim {
                     None => u32::try_from(self.store.data * 100 / self.quota_bytes(name)).ok()?,
                 },
                 tenant_full: self.is_tenant_full(name),
+                tenant_lacks_memory: self.tenant_lacks_memory(name),
                 memory_needed_bytes: self.store.memory,
                 memory_limit_bytes: pod.memory_limit,
                 scrub: Some(disk.scrub.clone()),

@@ -243,6 +243,7 @@ pub fn initial_store(sim: &Sim) -> Store {
         memory: if sim.is_etcd() { 200 * MIB } else { 0 },
         disk: 300 * MIB,
         tenant: 0,
+        tenant_memory: 0,
     }
 }
 

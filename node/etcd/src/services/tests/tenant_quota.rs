@@ -268,7 +268,9 @@ async fn a_full_shared_prefix_leaves_a_users_own_prefix_alone() {
 async fn memory_limits_only_a_large_holder_and_only_when_it_is_short() {
     let f = Fixture::with_tenants(small_machine(), 400 << 20, 8 << 30);
     f.put_as("a", "a/leader", 500).await.unwrap();
+    assert!(!f.node.has_tenant_lacking_memory());
     let (_, text) = f.fill(&"a/".repeat(20_000), 0).await;
+    assert!(f.node.has_tenant_lacking_memory() && !f.node.has_full_tenant());
     assert!(text.contains("the keys of the user \"a\""), "{text}");
     let memory = f.node.view().memory();
     assert_eq!(memory.state_bytes() * 100 / memory.state_max(), 75);

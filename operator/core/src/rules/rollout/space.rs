@@ -59,16 +59,21 @@ fn quota(limits: &Limits, report: &NodeReport) -> u64 {
 
 /// Whether `to` is higher than `from` in the limit that the node of `report` has reached.
 fn has_more_room(report: &NodeReport, from: &Limits, to: &Limits) -> bool {
-    match (report.memory_full, from.memory, to.memory) {
-        (Some(_), from, None) => from.is_some(),
+    let storage = &report.storage;
+    let has_more_memory = |reported: u64| match to.memory {
         // The kernel rounds a limit down to whole pages, so this compares mebibytes.
-        (Some(reported), from, Some(to)) => to >> 20 > from.unwrap_or(reported) >> 20,
-        (None, ..) if report.quota_reached => quota(to, report) > quota(from, report),
-        (None, ..) => {
-            let unlimited = |limits: &Limits| limits.tenant_quota.unwrap_or(u64::MAX);
-            report.storage.tenant_full && unlimited(to) > unlimited(from)
-        }
+        Some(to) => to >> 20 > from.memory.unwrap_or(reported) >> 20,
+        None => from.memory.is_some(),
+    };
+    if let Some(reported) = report.memory_full {
+        return has_more_memory(reported);
     }
+    if report.quota_reached {
+        return quota(to, report) > quota(from, report);
+    }
+    let tenant_quota = |limits: &Limits| limits.tenant_quota.unwrap_or(u64::MAX);
+    (storage.tenant_full && tenant_quota(to) > tenant_quota(from))
+        || (storage.tenant_lacks_memory && storage.memory_limit_bytes.is_some_and(has_more_memory))
 }
 
 /// Whether the node or one of its tenants has reached a limit that the current spec raises. If the
@@ -83,11 +88,12 @@ pub(crate) fn is_raised_for(observation: &Observation, name: &str) -> bool {
         (Some(old), _) => has_more_room(report, old, new),
         (None, Some(old)) => new.memory.is_none_or(|new| new >> 20 > old >> 20),
         (None, None) => {
-            let mut earlier = observation
-                .cluster
-                .desired_for(name)
-                .earlier_limits
-                .values();
+            let reported = Limits {
+                memory: report.storage.memory_limit_bytes,
+                ..*new
+            };
+            let earlier = &observation.cluster.desired_for(name).earlier_limits;
+            let mut earlier = earlier.values().chain([&reported]);
             report.quota_reached || earlier.any(|old| has_more_room(report, old, new))
         }
     }
