@@ -240,9 +240,9 @@ fn only_a_tenant_that_lacks_memory_gets_a_higher_limit_outside_the_window() {
             .expect("a status")
             .rollout = None;
         without_status.restart_operator();
-        for mut sim in [sim, without_status] {
+        for sim in [&mut sim, &mut without_status] {
             sim.patch(&limit("2Gi"));
-            assert_recovers(&mut sim);
+            assert_recovers(sim);
             assert!(!sim.tenant_lacks_memory(&sim.primary()), "{}", sim.text);
         }
     }

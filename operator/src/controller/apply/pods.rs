@@ -149,7 +149,7 @@ async fn submit(
         Err(error) if is_refusal(&error) => error,
         other => return other,
     };
-    let mut without_requests = cluster.for_node(node).clone();
+    let mut without_requests = Box::new(cluster.for_node(node).clone());
     without_requests.default_requests.clear();
     let others = build(&without_requests);
     if others == preferred {
