@@ -166,6 +166,7 @@ impl Sim {
         self.run_own_batch(schedule.actions);
         self.check_user_secrets();
         self.resource.status = Some(schedule.status);
+        self.status_at = moment.now;
     }
 
     /// Reports a missing Secret, as the operator does when it applies the objects of the spec.

@@ -74,6 +74,8 @@ pub struct Sim {
 
     // The Kubernetes objects. Pods and PVCs have the name of their node.
     pub resource: StandbyCluster,
+    /// When the operator last wrote the status of the resource.
+    pub status_at: Micros,
     pub view: Option<Box<StandbyView>>,
     pub pods: BTreeMap<String, Pod>,
     pub pvcs: BTreeMap<String, Pvc>,
@@ -102,6 +104,8 @@ pub struct Sim {
     pub refused_specs: BTreeSet<String>,
     /// The Secrets and `ConfigMap`s that do not exist. A pod that mounts one stays in `ContainerCreating`.
     pub missing_secrets: BTreeSet<String>,
+    /// The storage classes that do not exist.
+    pub missing_classes: BTreeSet<String>,
     /// The nodes that the operator cannot reach.
     pub partitioned: BTreeSet<String>,
     /// Those of them that reach each other, but no other node. See [`Self::isolate`].
@@ -190,6 +194,7 @@ impl Sim {
         resource.status = Some(StandbyClusterStatus::default());
         Self {
             resource,
+            status_at: Micros(0),
             hosts: (1..=hosts)
                 .map(|number| (format!("host-{number}"), Host::Ready))
                 .collect(),
@@ -215,6 +220,7 @@ impl Sim {
             refused: BTreeSet::new(),
             refused_specs: BTreeSet::new(),
             missing_secrets: BTreeSet::new(),
+            missing_classes: ["missing".to_owned()].into(),
             partitioned: BTreeSet::new(),
             isolated: BTreeSet::new(),
             muted: BTreeMap::new(),

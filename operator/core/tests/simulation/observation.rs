@@ -19,7 +19,7 @@ impl Sim {
         let groups = cluster.groups.iter_mut().map(|group| &mut group.desired);
         for desired in groups.chain([&mut cluster.desired]) {
             let class = desired.storage_class.as_ref();
-            desired.storage_class_exists = class.map(|class| class != "missing");
+            desired.storage_class_exists = class.map(|class| !self.missing_classes.contains(class));
         }
         if let Some(relay) = &mut cluster.relay {
             relay.hosts = self.relay_hosts;

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 use standby_api::OptionStatus;
 
-use super::changes::{BROKEN, Change, REFUSED};
+use super::changes::{BROKEN, Change, MISTYPED, REFUSED};
 use super::faults::{MEMORY_LIMIT_MIB, add_capacity, recover_node};
 use crate::simulation::{MIB, Sim};
 
@@ -25,6 +25,7 @@ const EDITS: &[(&str, Remedy)] = &[
     ("correct the spec", correct_spec),
     ("a policy refuses", correct_spec),
     ("spec.podTemplate", correct_spec),
+    ("timeZone", correct_spec),
     ("node affinity/selector", correct_spec),
     ("ImagePullBackOff", correct_spec),
     ("etcd.quota", raise_quota),
@@ -176,8 +177,12 @@ fn correction(sim: &Sim) -> Value {
     if spec["placement"]["nodeSelector"]["pool"] == BROKEN {
         patch["placement"] = json!({"nodeSelector": null});
     }
-    if spec["storage"]["storageClassName"] == BROKEN {
+    let class = &spec["storage"]["storageClassName"];
+    if class == BROKEN || class == MISTYPED {
         patch["storage"] = json!({"storageClassName": "fast"});
+    }
+    if spec["maintenance"]["windows"][0]["timeZone"] == MISTYPED {
+        patch["maintenance"] = json!({"windows": []});
     }
     if !spec["podTemplate"].is_null() {
         patch["podTemplate"] = Value::Null;

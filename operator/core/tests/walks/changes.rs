@@ -12,6 +12,8 @@ pub const BROKEN: &str = "broken";
 pub const REFUSED: &str = "refused";
 /// This Secret does not exist until the administrator creates it.
 pub const MISSING_SECRET: &str = "missing";
+/// No bucket, Secret, storage class or time zone has this name.
+pub const MISTYPED: &str = "mistyped";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -45,10 +47,16 @@ pub enum Change {
     OtherObjects,
     /// The API server accepts it, but the operator does not.
     Invalid,
+    /// The same, in a field that no pod depends on.
+    MistypedTimeZone,
+    MistypedBucket,
+    /// The Secret with the key of the backups.
+    MistypedBackupKey,
+    MistypedStorageClass,
 }
 
 impl Change {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 30] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -75,6 +83,10 @@ impl Change {
         Sites,
         OtherObjects,
         Invalid,
+        MistypedTimeZone,
+        MistypedBucket,
+        MistypedBackupKey,
+        MistypedStorageClass,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -135,6 +147,19 @@ impl Change {
                 "tls": {"extraNames": ["db.example.org"]},
             }),
             Invalid => json!({"podTemplate": {"spec": {"unknownField": true}}}),
+            MistypedTimeZone => json!({"maintenance": {"windows": [
+                {"schedule": "0 3 * * 6", "durationMinutes": 60, "timeZone": MISTYPED},
+            ]}}),
+            MistypedBucket => json!({"backup": {"store": {
+                "url": format!("s3://{MISTYPED}/db"),
+                "credentialsSecret": {"name": "s3"},
+            }}}),
+            MistypedBackupKey => json!({"backup": {"store": {
+                "url": "s3://backups/db",
+                "credentialsSecret": {"name": "s3"},
+                "encryptionSecret": {"name": MISTYPED},
+            }}}),
+            MistypedStorageClass => json!({"storage": {"storageClassName": MISTYPED}}),
         })
     }
 }

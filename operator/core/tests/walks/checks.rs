@@ -27,6 +27,7 @@ pub enum Check {
     StalledInTime,
     RemedyWorks,
     LossIsNotUnderstated,
+    HeadlineIsTrue,
     SpecIsReached,
     /// One of the simulation's own, which hold in every test.
     Invariant,
@@ -72,6 +73,8 @@ pub struct Checks {
     progress: (Option<i64>, Option<u32>, u64),
     /// The hashes of the specs of pods that were refused, full, unreachable or did not start, not because of their host.
     pub failed_specs: BTreeSet<String>,
+    /// The archiver has reported a base backup.
+    has_backup: bool,
 }
 
 impl Checks {
@@ -82,8 +85,10 @@ impl Checks {
         acknowledged: usize,
         step_ms: u64,
     ) -> Result<(), Failure> {
+        let mut reports = sim.backups.report.iter();
+        self.has_backup |= reports.any(|report| report.catalog.is_some());
         for option in &sim.status().options {
-            if option.action == "restore" {
+            if option.action == "restore" && !self.has_backup {
                 let why = format!("no backup was ever taken, but: {}", option.cost);
                 return Check::RemedyWorks.fail(why);
             }
@@ -214,6 +219,66 @@ fn check_offered_loss(
         return Check::LossIsNotUnderstated.fail(why);
     }
     Ok(())
+}
+
+/// Checks the status that the operator has just written.
+pub fn check_headline(sim: &Sim) -> Result<(), Failure> {
+    if sim.status().phase.as_deref() != Some("Cluster in healthy state") {
+        return Ok(());
+    }
+    let flaw = unapplied_field(sim).map(|field| format!("{field} is not in effect"));
+    match flaw
+        .or_else(|| failing_condition(sim))
+        .or_else(|| difference_from_spec(sim))
+    {
+        Some(flaw) => Check::HeadlineIsTrue.fail(format!("it says healthy, but {flaw}")),
+        None => Ok(()),
+    }
+}
+
+/// A field that may stay without effect even after the faults have ended, or that no pod or PVC shows.
+fn unapplied_field(sim: &Sim) -> Option<&'static str> {
+    let spec = sim.spec();
+    let is_small =
+        |name: &String| sim.file_system_bytes(name) < spec.for_node(name).storage.size_bytes;
+    let archives = sim
+        .backups
+        .report
+        .iter()
+        .any(|report| report.failure.is_none());
+    let standbys = sim.recorded().map_or(0, |view| view.synchronous.len());
+    let preferred = &sim.resource.spec.failover.preference.nodes;
+    let is_preferred = preferred.contains(&sim.primary())
+        || !preferred.iter().any(|name| sim.pods.contains_key(name));
+    let fields = [
+        (
+            "the last edit",
+            Some(spec.generation) == sim.resource.metadata.generation,
+        ),
+        ("storage.size", !sim.pvcs.keys().any(is_small)),
+        ("backup", sim.resource.spec.backup.is_none() || archives),
+        ("synchronousStandbys", standbys >= spec.synchronous_standbys),
+        ("failover.preference", is_preferred),
+        ("hibernated", !sim.resource.spec.hibernated),
+    ];
+    fields
+        .into_iter()
+        .find_map(|(field, is_applied)| (!is_applied).then_some(field))
+}
+
+/// Any condition that reports a problem. One that is unknown here does so if it is not `True`.
+fn failing_condition(sim: &Sim) -> Option<String> {
+    let mut conditions = sim.status().conditions.iter();
+    let failing = conditions.find(|condition| match condition.type_.as_str() {
+        "Stalled" | "Reconciling" => condition.status != "False",
+        "StorageWarning" | "SlowNodes" | "DataDamaged" | "ServiceRefused" => true,
+        _ => condition.status != "True",
+    })?;
+    Some(format!(
+        "{} is {}",
+        failing.type_,
+        sim.condition(&failing.type_)
+    ))
 }
 
 /// How the cluster still differs from its spec, if it does.

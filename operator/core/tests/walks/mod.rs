@@ -6,11 +6,12 @@
 //! 1. Writes stop for no longer than the manual says, unless one of the [`excuses`] holds.
 //! 2. An outage is `Stalled` in time, or is advancing.
 //! 3. No offered loss is below the true one.
+//! 4. Whenever the headline says healthy, the spec is in effect, and nothing is stalled or failing.
 //!
 //! After the last event the faults stay, and an [`administrator`] who follows the status must end any outage.
 //! Then the faults end and the spec is corrected, and:
 //!
-//! 4. The cluster reaches that spec by itself, and is not `Stalled`.
+//! 5. The cluster reaches that spec by itself, and is not `Stalled`.
 //!
 //! `WALK_SEEDS`, such as `0..20000` or `7,19`, chooses other seeds. A failing walk is shrunk, and the transcript
 //! is printed if it is the only one.
@@ -18,6 +19,7 @@
 #![allow(clippy::enum_glob_use, reason = "these modules are tables of variants")]
 
 pub mod administrator;
+mod archiver;
 pub mod changes;
 mod checks;
 mod excuses;

@@ -275,3 +275,18 @@ fn a_primary_that_may_go_alone_makes_room_although_its_standby_is_full() {
     ];
     assert_passes(1, &[Unexpandable], &events);
 }
+
+#[test]
+fn a_cluster_with_an_unknown_time_zone_is_not_called_healthy() {
+    assert_passes(3, &[], &[(Change(MistypedTimeZone), 0)]);
+}
+
+#[test]
+fn a_cluster_whose_volumes_cannot_expand_is_not_called_healthy() {
+    assert_passes(3, &[Unexpandable], &[(Change(LargerVolumes), 0)]);
+}
+
+#[test]
+fn a_cluster_with_a_mistyped_bucket_is_not_called_healthy() {
+    assert_passes(3, &[], &[(Change(MistypedBucket), 0)]);
+}

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
 use self::Trait::*;
-use super::changes::{BROKEN, Change, MISSING_SECRET, REFUSED};
+use super::changes::{BROKEN, Change, MISSING_SECRET, MISTYPED, REFUSED};
 use super::faults::{self, Fault, MEMORY_LIMIT_MIB, Target};
 use crate::simulation::Sim;
 
@@ -189,6 +189,8 @@ impl Walk {
         sim.expands_offline = self.has(OfflineExpansion);
         sim.store = faults::initial_store(&sim);
         sim.broken.insert(BROKEN.into());
+        sim.broken.insert(MISTYPED.into());
+        sim.missing_classes.insert(MISTYPED.into());
         sim.refused.insert(REFUSED.into());
         sim.missing_secrets.insert(MISSING_SECRET.into());
         sim

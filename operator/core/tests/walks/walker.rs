@@ -6,15 +6,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use json_patch::merge;
 use serde_json::{Value, json};
 use standby_api::reasons::Phase;
-use standby_operator_core::model::ArchiveReport;
-use standby_operator_core::resources::backup::Task;
 
 use super::administrator::{
     correct_spec, follow_status, remove_obstacles, remove_toleration, retry_spec,
 };
+use super::archiver;
 use super::changes::{Change, inverse};
 use super::checks::{
-    Check, Checks, Failure, RESOLUTION_MS, describe, difference_from_spec, is_stalled,
+    Check, Checks, Failure, RESOLUTION_MS, check_headline, describe, difference_from_spec,
+    is_stalled,
 };
 use super::faults::{self, Fault};
 use super::walk::Trait::*;
@@ -287,16 +287,14 @@ impl Walker<'_> {
         let delay_ms = SLOW_API_MS * u64::from(self.walk.has(SlowApi));
         let sim = &mut self.sim;
         sim.advance(delay_ms);
-        if self.walk.has(FailingBackups) {
-            let has_archiver = sim.backups.pods.contains_key(&Task::Archive);
-            sim.backups.report = has_archiver.then(|| ArchiveReport {
-                at: sim.now(),
-                failure: Some(("AccessDenied".into(), "the key is wrong".into())),
-                ..ArchiveReport::default()
-            });
-        }
+        sim.backups.report = archiver::report(sim, self.walk.has(FailingBackups));
         let acknowledged = sim.acknowledged.len();
+        // A pass that goes on after a view write has loaded the spec before the last event.
+        let starts_pass = !sim.is_writing_view();
         sim.step();
+        if starts_pass && sim.status_at == sim.now() {
+            check_headline(sim)?;
+        }
         let is_idle = self.fingerprint() == before;
         self.idle_steps = if is_idle { self.idle_steps + 1 } else { 0 };
         let step_ms = STEP_MS + delay_ms;
@@ -334,8 +332,11 @@ impl Walker<'_> {
 fn try_patch(sim: &mut Sim, patch: &Value) -> bool {
     let mut spec = json!(sim.resource.spec);
     merge(&mut spec, patch);
-    // Only the operator checks this field.
-    merge(&mut spec, &json!({"podTemplate": null}));
+    // Only the operator checks these fields.
+    merge(
+        &mut spec,
+        &json!({"podTemplate": null, "maintenance": {"windows": []}}),
+    );
     let mut resource = sim.resource.clone();
     resource.spec = serde_json::from_value(spec).expect("a spec");
     let mut operator = Operator::default();
