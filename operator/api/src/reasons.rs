@@ -4,14 +4,14 @@
 //! carry them are plain strings, so a client can read a status written by a newer operator.
 
 /// Defines an enum with an explicit string per variant, plus `ALL`, `as_str`, `Display` and `FromStr`.
-/// A final `..Other` adds the variant `Other(Other)`, which has the strings of that enum.
+/// Each final `..Other` adds the variant `Other(Other)`, which has the strings of that enum.
 macro_rules! string_enum {
-    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ $(..$other:ident)? }) => {
+    ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $text:literal,)+ $(..$other:ident)* }) => {
         $(#[$meta])*
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum $name {
             $($(#[$doc])* $variant,)+
-            $(#[doc = concat!("Any [`", stringify!($other), "`].")] $other($other),)?
+            $(#[doc = concat!("Any [`", stringify!($other), "`].")] $other($other),)*
         }
 
         impl $name {
@@ -23,10 +23,16 @@ macro_rules! string_enum {
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)+
-                    $(Self::$other(other) => other.as_str(),)?
+                    $(Self::$other(other) => other.as_str(),)*
                 }
             }
         }
+
+        $(impl From<$other> for $name {
+            fn from(other: $other) -> Self {
+                Self::$other(other)
+            }
+        })*
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -41,7 +47,7 @@ macro_rules! string_enum {
                 Self::ALL
                     .into_iter()
                     .find(|variant| variant.as_str() == text)
-                    $(.or_else(|| text.parse().ok().map(Self::$other)))?
+                    $(.or_else(|| text.parse().ok().map(Self::$other)))*
                     .ok_or_else(|| $crate::reasons::UnknownReason(text.to_owned()))
             }
         }

@@ -1,5 +1,7 @@
 //! The reasons of a `StandbyCluster`'s conditions.
 
+use super::{BackupReason, GroupReason, RelayReason, SiteReason};
+
 string_enum! {
     /// The state of a cluster's failover state machine.
     ///
@@ -172,11 +174,9 @@ string_enum! {
         /// `StorageWarning`: a pod tolerates Karpenter's taint, so nothing delays its host's removal.
         DisruptionTolerated = "DisruptionTolerated",
         ..Phase
-    }
-}
-
-impl From<Phase> for ConditionReason {
-    fn from(phase: Phase) -> Self {
-        Self::Phase(phase)
+        ..BackupReason
+        ..GroupReason
+        ..RelayReason
+        ..SiteReason
     }
 }

@@ -32,10 +32,7 @@ impl Inputs<'_> {
         } else {
             return None;
         };
-        Some(State {
-            status: "Unknown",
-            ..State::fails(BackupReason::Suspended, message)
-        })
+        Some(State::fails(BackupReason::Suspended, message))
     }
 
     /// The state of `BackedUp` while the cluster is not ready for an archiver.

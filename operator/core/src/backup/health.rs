@@ -1,6 +1,6 @@
 //! The conditions `BackedUp` and `EarlierArchive`.
 
-use standby_api::backup::{BackupStatus, CONDITION_BACKED_UP, CONDITION_EARLIER_ARCHIVE};
+use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason as Reason, EventReason};
 use standby_core::Micros;
 
@@ -9,6 +9,7 @@ use super::{Inputs, Pass, State};
 use crate::model::Recorded;
 use crate::resources::backup::{self, Task};
 use crate::spec::backup::Archive;
+use crate::status::Aspect;
 
 impl Pass<'_> {
     pub(super) fn report_health(
@@ -27,16 +28,18 @@ impl Pass<'_> {
         *troubled_since = may_pass.then(|| troubled_since.unwrap_or(now));
         let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
         let is_tolerated = troubled_since.is_some_and(|since| now.since(since) < tolerated);
-        let previous = inputs.previous_condition(CONDITION_BACKED_UP);
+        let previous = inputs.previous_condition(Aspect::Backups);
         match previous {
-            Some(previous) if is_tolerated => return self.keep_condition(previous),
+            Some(previous) if is_tolerated => {
+                return self.problems.set(Aspect::Backups, State::stored(previous));
+            }
             // Backups were just turned on, so the archiver has had no time to start.
             None if is_tolerated && state.reason == Reason::ArchiverUnavailable => {
                 state.reason = Reason::AwaitingFirstBackup;
             }
             _ => {}
         }
-        if !self.set_condition(CONDITION_BACKED_UP, &state) {
+        if !self.report(Aspect::Backups, &state) {
             return;
         }
         match state.reason {
@@ -55,8 +58,9 @@ impl Pass<'_> {
     pub(super) fn report_earlier_archive(&mut self, archive: &Archive) {
         let inputs = self.inputs;
         let Some(report) = inputs.report().filter(|report| report.catalog.is_some()) else {
-            if let Some(previous) = inputs.previous_condition(CONDITION_EARLIER_ARCHIVE) {
-                self.keep_condition(previous);
+            if let Some(previous) = inputs.previous_condition(Aspect::EarlierArchive) {
+                let state = State::fails(Reason::ArchiveIgnored, &previous.message);
+                self.problems.set(Aspect::EarlierArchive, state);
             }
             return;
         };
@@ -72,8 +76,8 @@ impl Pass<'_> {
             backup::location(inputs.cluster, &archive.store),
             report.unrelated.join(", "),
         );
-        let state = State::holds(Reason::ArchiveIgnored, message);
-        if self.set_condition(CONDITION_EARLIER_ARCHIVE, &state) {
+        let state = State::fails(Reason::ArchiveIgnored, message);
+        if self.report(Aspect::EarlierArchive, &state) {
             self.emit(EventReason::EarlierArchive, state.message);
         }
     }

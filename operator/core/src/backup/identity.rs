@@ -4,13 +4,13 @@
 //! `ServiceAccount`, or the account may get its role later, and a container's restart changes neither.
 
 use jiff::SignedDuration;
-use standby_api::backup::{CONDITION_BACKED_UP, CONDITION_RESTORED};
 use standby_api::reasons::BackupReason;
 
 use super::Inputs;
 use super::limits::{IDENTITY_RETRY_MAX_MINUTES, IDENTITY_RETRY_MIN_SECONDS};
 use crate::model::TaskPod;
 use crate::resources::backup::{Task, TaskObjects};
+use crate::status::Aspect;
 
 /// The reason for deleting such a pod, for the log.
 pub(super) const WHY: &str = "it may have missed its workload identity";
@@ -23,12 +23,12 @@ impl Inputs<'_> {
             Task::Archive => {
                 let report = self.report().filter(|report| report.catalog.is_none());
                 let failure = report.and_then(|report| report.failure.as_ref());
-                (failure.map(|(reason, _)| reason), CONDITION_BACKED_UP)
+                (failure.map(|(reason, _)| reason), Aspect::Backups)
             }
             // A restore that is running may be making progress, so only one that has exited counts.
             Task::Restore => {
                 let exit = pod.exit.as_ref().filter(|_| !pod.running);
-                (exit.map(|exit| &exit.reason), CONDITION_RESTORED)
+                (exit.map(|exit| &exit.reason), Aspect::Restore)
             }
             Task::Verify | Task::Mirror => return false,
         };
@@ -43,7 +43,7 @@ impl Inputs<'_> {
     /// How long `pod` may fail before it is recreated. It gets as long as the failure had lasted
     /// before its creation, so the wait doubles with each pod. The times come from the status, so
     /// a new leader continues the backoff.
-    fn backoff(self, condition: &str, pod: &TaskPod) -> SignedDuration {
+    fn backoff(self, condition: Aspect, pod: &TaskPod) -> SignedDuration {
         let failing = self
             .previous_condition(condition)
             .filter(|found| found.status == "False");

@@ -1,8 +1,6 @@
 //! Runs the pod that follows another etcd, and reports on it in `status.mirror` and `Restored`.
 
-use standby_api::backup::CONDITION_RESTORED;
 use standby_api::migration::{MirrorPhase, MirrorStatus};
-use standby_api::names::CONDITION_STALLED;
 use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 use standby_core::Micros;
 
@@ -11,6 +9,7 @@ use super::{Inputs, Pass, State};
 use crate::model::MirrorReport;
 use crate::resources::backup::{self, Task};
 use crate::rules::restore;
+use crate::status::Aspect;
 use crate::status::fields::{truncate, truncate_text};
 
 /// The schema's maximum length of the source's version.
@@ -118,9 +117,9 @@ impl Pass<'_> {
             self.keep_running(Task::Mirror, wanted, inputs.mirror_report().is_some());
             self.plan.requeue_after = Some(Micros::from_millis(POLL_MS));
             state = inputs.mirror_trouble().unwrap_or(state);
-            self.summarize_mirror(&state, troubled_since);
+            self.stall_if_stuck(&state, troubled_since);
         }
-        self.set_condition(CONDITION_RESTORED, &state);
+        self.report(Aspect::Restore, &state);
         self.status.mirror = Some(Box::new(status));
     }
 
@@ -141,44 +140,30 @@ impl Pass<'_> {
         }
     }
 
-    /// Sets the headline and `Stalled`, unless the nodes have a problem of their own.
-    fn summarize_mirror(&mut self, state: &State, troubled_since: &mut Option<Micros>) {
-        let plan = self.inputs.plan;
+    /// Sets `Stalled` if the mirror keeps failing, unless the nodes have a problem of their own.
+    fn stall_if_stuck(&mut self, state: &State, troubled_since: &mut Option<Micros>) {
         let now = self.inputs.moment.now;
         let works = matches!(state.reason, Reason::Mirroring | Reason::CuttingOver);
         *troubled_since = troubled_since.or(Some(now)).filter(|_| !works);
-        let mut conditions = self.status.conditions.iter();
-        if conditions
-            .any(|condition| condition.type_ == CONDITION_STALLED && condition.status == "True")
-        {
-            return;
-        }
-        let stalled = self.inputs.previous_condition(CONDITION_STALLED);
+        let stalled = self.inputs.previous_condition(Aspect::Stall);
         let was_stalled =
             stalled.is_some_and(|condition| condition.reason == Reason::RestoreFailed.as_str());
         let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
         let is_recent = !was_stalled && troubled_since.is_some_and(|at| now.since(at) < tolerated);
-        let headline = match state.reason {
-            Reason::Mirroring => "Following etcd",
-            Reason::CuttingOver => "Cutover in progress",
-            Reason::SourceRunning if is_recent => "Waiting for etcd to stop",
-            Reason::MirrorUnavailable | Reason::SourceUnreachable | Reason::TargetUnreachable
-                if is_recent =>
-            {
-                "Waiting for the mirror"
-            }
-            reason => {
-                let message = truncate_text(&format!("{reason}: {}", state.message));
-                self.stall(&message);
-                if !was_stalled {
-                    self.emit(EventReason::RestoreFailed, message);
-                }
-                "Waiting for user action: the mirror is stuck"
-            }
-        };
-        if matches!(plan.phase, Phase::Healthy | Phase::Alone) && plan.withheld.is_none() {
-            self.status.phase = Some(headline.to_owned());
-            self.status.why = Some(truncate_text(&state.message));
+        let may_pass = matches!(
+            state.reason,
+            Reason::SourceRunning
+                | Reason::MirrorUnavailable
+                | Reason::SourceUnreachable
+                | Reason::TargetUnreachable
+        );
+        if works || (may_pass && is_recent) || self.problems.has(Aspect::Stall) {
+            return;
+        }
+        let message = truncate_text(&format!("{}: {}", state.reason, state.message));
+        self.stall(&message);
+        if !was_stalled {
+            self.emit(EventReason::RestoreFailed, message);
         }
     }
 }

@@ -16,7 +16,7 @@ mod restore;
 mod restore_option;
 mod verify;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use standby_api::StandbyClusterStatus;
 use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason, EventReason, Phase};
@@ -31,6 +31,7 @@ use crate::resources::backup::{Task, TaskObjects};
 use crate::spec::backup::Archive;
 use crate::spec::validate::ValidatedCluster;
 use crate::status::fields::truncate_text;
+use crate::status::{self, Aspect, Problems};
 use crate::tracker::Tracker;
 
 /// Everything that a decision about backups may depend on.
@@ -95,48 +96,39 @@ pub(crate) struct BackupSupervisor {
 struct Pass<'a> {
     inputs: Inputs<'a>,
     status: &'a mut StandbyClusterStatus,
+    problems: &'a mut Problems,
     plan: BackupPlan,
 }
 
-/// A condition without its type and timestamps.
-struct State {
-    status: &'static str,
-    reason: BackupReason,
-    message: String,
-}
+type State = status::State<BackupReason>;
 
 impl State {
-    fn holds(reason: BackupReason, message: impl Into<String>) -> Self {
-        Self {
-            status: "True",
-            reason,
-            message: message.into(),
-        }
-    }
-
-    fn fails(reason: BackupReason, message: impl Into<String>) -> Self {
-        Self {
-            status: "False",
-            ..Self::holds(reason, message)
-        }
-    }
-
     /// A failure as `standby-node` reports it. A newer image may know more reasons.
     fn reported(reason: &str, message: &str) -> Self {
         Self::fails(reason.parse().unwrap_or(BackupReason::Failed), message)
     }
+
+    /// The state that an earlier pass has stored in `BackedUp` or `Restored`.
+    fn stored(condition: &Condition) -> Self {
+        Self {
+            works: condition.status == "True",
+            ..Self::reported(&condition.reason, &condition.message)
+        }
+    }
 }
 
 impl BackupSupervisor {
-    /// Plans the backup pods, and completes `status`.
+    /// Plans the backup pods, and completes `status` and `problems`.
     pub(crate) fn plan(
         &mut self,
         inputs: Inputs<'_>,
         status: &mut StandbyClusterStatus,
+        problems: &mut Problems,
     ) -> BackupPlan {
         let mut pass = Pass {
             inputs,
             status,
+            problems,
             plan: BackupPlan::default(),
         };
         pass.supervise_mirror(&mut self.mirror_troubled_since);
@@ -195,11 +187,8 @@ impl<'a> Inputs<'a> {
         self.previous?.backup.as_ref()
     }
 
-    fn previous_condition(self, kind: &str) -> Option<&'a Condition> {
-        self.previous?
-            .conditions
-            .iter()
-            .find(|condition| condition.type_ == kind)
+    fn previous_condition(self, aspect: Aspect) -> Option<&'a Condition> {
+        aspect.condition(self.previous?)
     }
 
     /// Why a task's pod does not run, as far as Kubernetes says, in a sentence about that pod.
@@ -267,35 +256,10 @@ impl Pass<'_> {
         self.plan.events.push(Event::new(reason, message));
     }
 
-    /// Sets a condition, and returns whether its reason has changed.
-    fn set_condition(&mut self, kind: &str, state: &State) -> bool {
-        let previous = self.inputs.previous_condition(kind);
-        let unchanged = previous.filter(|previous| previous.status == state.status);
-        let condition = Condition {
-            type_: kind.to_owned(),
-            status: state.status.to_owned(),
-            reason: state.reason.to_string(),
-            message: truncate_text(&state.message),
-            last_transition_time: unchanged.map_or(Time(self.inputs.moment.wall), |previous| {
-                previous.last_transition_time.clone()
-            }),
-            observed_generation: self.status.observed_generation,
-        };
-        let conditions = &mut self.status.conditions;
-        match conditions
-            .iter_mut()
-            .find(|condition| condition.type_ == kind)
-        {
-            Some(existing) => *existing = condition,
-            None => conditions.push(condition),
-        }
+    /// Sets the state of `aspect`, and returns whether its reason has changed.
+    fn report(&mut self, aspect: Aspect, state: &State) -> bool {
+        self.problems.set(aspect, state.clone());
+        let previous = self.inputs.previous_condition(aspect);
         previous.is_none_or(|previous| previous.reason != state.reason.as_str())
-    }
-
-    fn keep_condition(&mut self, previous: &Condition) {
-        self.status.conditions.push(Condition {
-            observed_generation: self.status.observed_generation,
-            ..previous.clone()
-        });
     }
 }

@@ -6,8 +6,7 @@
 //! An init container would not do, because it runs again whenever the node's pod restarts.
 
 use jiff::SignedDuration;
-use standby_api::backup::{CONDITION_RESTORED, RestoreFallback};
-use standby_api::names;
+use standby_api::backup::RestoreFallback;
 use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::limits::RESTORE_RECOVERED_MINUTES;
@@ -15,7 +14,8 @@ use super::{Inputs, Pass, State, identity};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
-use crate::status::fields::{truncate, truncate_text};
+use crate::status::Aspect;
+use crate::status::fields::truncate;
 
 /// The schema's maximum length of a cluster ID.
 const ID_LENGTH_MAX: usize = 64;
@@ -139,7 +139,7 @@ impl Pass<'_> {
         let is_pod_failing = is_awaited && pod.is_some_and(|pod| is_failing(inputs, pod));
         let missing_data =
             restore::missing_data(ctx).filter(|_| inputs.plan.phase == Phase::AwaitingNodes);
-        let previous = inputs.previous_condition(CONDITION_RESTORED);
+        let previous = inputs.previous_condition(Aspect::Restore);
         let fallback = self.status.restore_fallback.as_deref();
         let has_other_source = restore::had_view(ctx) || inputs.cluster.sites.is_replica();
         let first = inputs.observation.cluster.wanted.first();
@@ -166,7 +166,7 @@ impl Pass<'_> {
                 format!("the cluster started empty, because there was no archive at {location}"),
             )
         } else if let Some(previous) = previous.filter(|previous| previous.status == "True") {
-            return self.keep_condition(previous);
+            return self.problems.set(Aspect::Restore, State::stored(previous));
         } else if restore::first_node(ctx).is_some() {
             State::holds(Reason::Restored, "the first node has the data")
         } else if previous.is_none() && has_other_source && backups.bootstrap.is_none() {
@@ -182,46 +182,36 @@ impl Pass<'_> {
         self.publish_restore(&state);
     }
 
+    /// The failure replaces the other causes, because the nodes know only that they wait.
     pub(super) fn stall(&mut self, message: &str) {
-        let idle = State::fails(Reason::RestoreFailed, message);
-        self.set_condition(names::CONDITION_RECONCILING, &idle);
-        let stalled = State::holds(Reason::RestoreFailed, message);
-        self.set_condition(names::CONDITION_STALLED, &stalled);
+        self.problems
+            .set(Aspect::Change, State::holds(Reason::RestoreFailed, message));
+        self.problems
+            .set(Aspect::Stall, State::fails(Reason::RestoreFailed, message));
     }
 
     fn publish_restore(&mut self, state: &State) {
-        let has_changed = self.set_condition(CONDITION_RESTORED, state);
+        let has_changed = self.report(Aspect::Restore, state);
         let message = format!("{}: {}", state.reason, state.message);
-        let (event, headline) = match state.reason {
-            Reason::Restored => (Some(EventReason::Restored), None),
+        let event = match state.reason {
+            Reason::Restored => EventReason::Restored,
             // Retained volumes are newer than the backups, so only an explicit request is missed.
-            Reason::NotRestored if self.inputs.cluster.backups.restores_if_present => (None, None),
-            Reason::NotRestored => (Some(EventReason::RestoreFailed), None),
-            Reason::NoArchive => (Some(EventReason::NoArchive), None),
-            Reason::Restoring => {
-                // The nodes know nothing about the pod that they wait for.
-                let conditions = self.status.conditions.iter_mut();
-                let stalled = conditions.filter(|found| found.type_ == names::CONDITION_STALLED);
-                for stalled in stalled.filter(|found| found.status == "True") {
-                    stalled.message =
-                        truncate_text(&format!("{}; {}", stalled.message, state.message));
-                }
-                (None, Some("Restoring"))
+            Reason::NotRestored if self.inputs.cluster.backups.restores_if_present => return,
+            Reason::NotRestored => EventReason::RestoreFailed,
+            Reason::NoArchive => EventReason::NoArchive,
+            // The nodes know nothing about the pod that they wait for.
+            Reason::Restoring if self.problems.has(Aspect::Stall) => {
+                let cause = Aspect::Stall.problem(state.reason, &state.message);
+                return self.problems.list.push(cause);
             }
+            Reason::Restoring => return,
             _ => {
                 self.stall(&message);
-                let headline = "Waiting for user action: the restore failed";
-                (Some(EventReason::RestoreFailed), Some(headline))
+                EventReason::RestoreFailed
             }
         };
-        if let Some(event) = event.filter(|_| has_changed) {
+        if has_changed {
             self.emit(event, message);
-        }
-        let plan = self.inputs.plan;
-        let is_starting = plan.phase == Phase::AwaitingNodes && plan.withheld.is_none();
-        if let Some(headline) = headline.filter(|_| is_starting) {
-            self.status.phase = Some(headline.to_owned());
-            self.status.why = Some(truncate_text(&state.message));
         }
     }
 }

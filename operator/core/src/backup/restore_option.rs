@@ -10,6 +10,7 @@ use crate::model::NodeFacts;
 use crate::resources::backup::location;
 use crate::rules::restore::has_data;
 use crate::spec::backup::Archive;
+use crate::status::Aspect;
 use crate::status::fields::{saturating_i64, truncate_text};
 
 /// The value of `status.options[].action`.
@@ -82,10 +83,9 @@ impl Pass<'_> {
         options.insert(options.iter().take_while(is_better).count(), option);
         options.truncate(names::OPTIONS_MAX);
 
-        let mut conditions = self.status.conditions.iter_mut();
-        if let Some(stalled) = conditions.find(|found| found.type_ == names::CONDITION_STALLED) {
-            let message = format!("{}; {advice}: see .status.options", stalled.message);
-            stalled.message = truncate_text(&message);
-        }
+        let advice = format!("{advice}: see .status.options");
+        self.problems
+            .list
+            .push(Aspect::Stall.problem(inputs.plan.phase, advice));
     }
 }

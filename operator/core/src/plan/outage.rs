@@ -7,7 +7,7 @@ use super::planner::Planner;
 use crate::assess::Situation;
 use crate::health::writes;
 use crate::limits;
-use crate::model::{NodeRole, Observation, PhaseExt};
+use crate::model::{NodeFacts, NodeRole, Observation, PhaseExt};
 use crate::rules::rollout;
 use crate::tracker::{Outage, Tracker};
 
@@ -80,4 +80,15 @@ pub(super) fn track(
             outage.note_update(&cluster.desired.built_from, left, now);
         }
     }
+    // A start shows no figures, and each new pod would begin another, so all share one timeout.
+    let limit = Micros::from_millis(limits::POD_STUCK_MS);
+    let is_new = |facts: &NodeFacts| {
+        let created_at = facts.pod.as_ref().and_then(|pod| pod.created_at);
+        let age = created_at.map(|at| observation.wall.duration_since(at));
+        age.is_none_or(|age| age.as_micros() < i128::from(limit.0))
+    };
+    let mut nodes = observation.nodes.iter();
+    let starting = nodes.find(|(_, facts)| facts.is_starting(now) && is_new(facts));
+    let starting = starting.filter(|_| outage.idle(now) < limit);
+    outage.start = starting.map(|(name, _)| format!("{name} is starting"));
 }

@@ -155,32 +155,7 @@ impl<'a> Planner<'a> {
                     self.plan.defer(format!("switch over to {name}"), why);
                 }
             }
-            Phase::ViewUnknown
-            | Phase::AwaitingNodes
-            | Phase::FirstView
-            | Phase::Recovering
-            | Phase::RecoveryBlocked
-            | Phase::Adopting
-            | Phase::Establishing
-            | Phase::Healthy
-            | Phase::Alone
-            | Phase::ReplacingSynchronous
-            | Phase::DroppingPendingStandby
-            | Phase::PreparingSwitchover
-            | Phase::SwitchingOver
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::FailingOver
-            | Phase::FailoverBlocked
-            | Phase::Starting
-            | Phase::AwaitingManualFailover
-            | Phase::Hibernating
-            | Phase::Hibernated
-            | Phase::Deleting
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded => {}
+            _ => {}
         }
     }
 

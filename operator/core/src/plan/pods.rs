@@ -6,7 +6,7 @@ use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::health::compatibility::has_other_interface;
-use crate::model::{Action, NodeFacts, Observation, PodFacts, PvcFacts, role_in};
+use crate::model::{Action, NodeFacts, Observation, PhaseExt, PodFacts, PvcFacts, role_in};
 use crate::rules::rollout::{self, trial};
 use crate::rules::sync_standby;
 use crate::spec::last_healthy::Revision;
@@ -24,37 +24,8 @@ impl Planner<'_> {
             Phase::Hibernating | Phase::Hibernated => self.hibernate_pods(),
             // Without the recorded view, the site's role may be out of date.
             Phase::ViewUnknown if is_replica_cluster => {}
-            Phase::ViewUnknown
-            | Phase::AwaitingNodes
-            | Phase::FirstView
-            | Phase::Recovering
-            | Phase::RecoveryBlocked
-            | Phase::Adopting
-            | Phase::Establishing
-            | Phase::Healthy
-            | Phase::Alone
-            | Phase::ReplacingSynchronous
-            | Phase::DroppingPendingStandby
-            | Phase::PreparingSwitchover
-            | Phase::SwitchingOver
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::Confirming
-            | Phase::FailoverThrottled
-            | Phase::FailingOver
-            | Phase::FailoverBlocked
-            | Phase::Starting
-            | Phase::AwaitingManualFailover
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded => {
-                if is_replica_cluster {
-                    self.retire_candidates();
-                } else {
-                    self.plan_candidates();
-                }
-            }
+            _ if is_replica_cluster => self.retire_candidates(),
+            _ => self.plan_candidates(),
         }
     }
 
@@ -253,38 +224,12 @@ impl Planner<'_> {
                     self.plan.act(Action::delete_pod(name, pod), why);
                 }
             }
-            // Without a current view, it is unknown which nodes are needed.
-            Phase::ViewUnknown | Phase::FirstView | Phase::Recovering => {}
-            Phase::Adopting
-            | Phase::Establishing
-            | Phase::Healthy
-            | Phase::Alone
-            | Phase::ReplacingSynchronous
-            | Phase::DroppingPendingStandby
-            | Phase::PreparingSwitchover
-            | Phase::SwitchingOver
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::Confirming
-            | Phase::FailoverThrottled
-            | Phase::FailingOver
-            | Phase::FailoverBlocked
-            | Phase::Starting
-            | Phase::AwaitingManualFailover
-            | Phase::Hibernating
-            | Phase::Hibernated
-            | Phase::Deleting
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded => {
-                if self.ctx.observation.view_needs(name) {
-                    self.keep_surplus_node_running(name, facts);
-                    self.replace_broken_surplus_pod(name, facts);
-                } else {
-                    self.remove_surplus_node(name, facts);
-                }
+            phase if phase.awaits_view() => {}
+            _ if self.ctx.observation.view_needs(name) => {
+                self.keep_surplus_node_running(name, facts);
+                self.replace_broken_surplus_pod(name, facts);
             }
+            _ => self.remove_surplus_node(name, facts),
         }
     }
 

@@ -4,7 +4,7 @@ use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, NodeFacts};
+use crate::model::{Action, NodeFacts, PhaseExt};
 use crate::rules::rollout::trial::Hold;
 use crate::rules::rollout::{self, RolloutStep};
 use crate::tracker::Writer;
@@ -68,34 +68,10 @@ impl Planner<'_> {
             Phase::Healthy => true,
             // The step names the primary only if no other node can take over.
             Phase::Alone => is_dead || self.ctx.observation.view_needs(name),
-            // These phases are transient, and roles may change before the deletion takes effect.
-            Phase::ViewUnknown
-            | Phase::FirstView
-            | Phase::Recovering
-            | Phase::Adopting
-            | Phase::FailingOver
-            | Phase::SwitchingOver
-            | Phase::Deleting
-            | Phase::Hibernating
-            | Phase::Hibernated => false,
+            // Roles may change before the deletion takes effect.
+            phase if phase.is_brief() => false,
             // No working pod can be spared, but replacing a dead one may end the trouble.
-            Phase::AwaitingNodes
-            | Phase::RecoveryBlocked
-            | Phase::Establishing
-            | Phase::ReplacingSynchronous
-            | Phase::DroppingPendingStandby
-            | Phase::PreparingSwitchover
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::Confirming
-            | Phase::FailoverThrottled
-            | Phase::FailoverBlocked
-            | Phase::Starting
-            | Phase::AwaitingManualFailover
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded => is_dead,
+            _ => is_dead,
         }
     }
 

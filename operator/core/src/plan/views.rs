@@ -54,18 +54,7 @@ impl<'a> Planner<'a> {
                 self.requeue_after_delay(timers.primary_failed);
             }
             // The recorded view stays as it is.
-            Phase::ViewUnknown
-            | Phase::AwaitingNodes
-            | Phase::FirstView
-            | Phase::Healthy
-            | Phase::PrimaryFenced
-            | Phase::Suspected
-            | Phase::FailoverBlocked
-            | Phase::AwaitingManualFailover
-            | Phase::Replica
-            | Phase::Demoting
-            | Phase::PromotingSite
-            | Phase::Superseded => {}
+            _ => {}
         }
         if matches!(situation.phase, Phase::Healthy | Phase::Alone) {
             self.raise_level(view);

@@ -63,12 +63,12 @@ use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
 use self::upgrade::Upgrade;
-use crate::backup::BackupSupervisor;
-use crate::model::{ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
+use crate::backup::{self, BackupPlan, BackupSupervisor};
+use crate::model::{BackupFacts, ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
 use crate::resources::endpoint_slice::Family;
 use crate::resources::expiry::{Expiry, Supplied};
 use crate::resources::view::merge_losses;
-use crate::status::status;
+use crate::status;
 use crate::tracker::{Impact, Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
@@ -221,18 +221,43 @@ impl Reconciler {
 
     /// Computes the cluster's status at the end of a pass.
     pub fn update_status(&mut self, round: &Round, moment: Moment) -> StandbyClusterStatus {
-        let mut updated = status(
-            &round.observation,
-            &round.plan,
-            &self.tracker,
-            self.spec.error(),
-            self.status.as_ref(),
+        self.build_status(round, None, moment).0
+    }
+
+    /// With `facts`, also plans the backup pods, whose problems are part of the status.
+    fn build_status(
+        &mut self,
+        round: &Round,
+        facts: Option<&BackupFacts>,
+        moment: Moment,
+    ) -> (StandbyClusterStatus, BackupPlan) {
+        let (observation, plan) = (&round.observation, &round.plan);
+        let (tracker, previous) = (&self.tracker, self.status.as_ref());
+        let inputs = status::Inputs {
+            observation,
+            plan,
+            tracker,
+            previous,
             moment,
-        );
-        updated.committed = self.tracker.committed_status(&round.observation, &self.uid);
-        self.report_rollout(round, &mut updated, moment.wall);
-        self.status = Some(updated.clone());
-        updated
+        };
+        let (mut status, mut problems) = status::draft(inputs, self.spec.error());
+        let backups = self.spec.cluster().zip(facts).map(|(cluster, facts)| {
+            let inputs = backup::Inputs {
+                cluster,
+                observation,
+                plan,
+                tracker,
+                facts,
+                previous,
+                moment,
+            };
+            self.backups.plan(inputs, &mut status, &mut problems)
+        });
+        status::summarize(inputs, &problems, &mut status);
+        status.committed = tracker.committed_status(observation, &self.uid);
+        self.report_rollout(round, &mut status, moment.wall);
+        self.status = Some(status.clone());
+        (status, backups.unwrap_or_default())
     }
 
     /// Whether an Event raised by the driver is new. Each is emitted at most once per epoch.

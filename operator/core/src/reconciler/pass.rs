@@ -202,11 +202,10 @@ impl Reconciler {
     fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
         self.spec.infer_last_healthy(&mut observation);
-        let phase = self
-            .status
-            .as_ref()
-            .and_then(|status| status.phase.as_ref());
-        let has_begun = phase.is_some_and(|phase| phase.parse().is_ok_and(Phase::is_hibernation));
+        // The stored headline tells a new leader too that a hibernation has begun.
+        let headline = self.status.iter().find_map(|it| it.phase.as_deref());
+        let mut hibernation = [Phase::Hibernating, Phase::Hibernated].into_iter();
+        let has_begun = hibernation.any(|phase| headline == Some(phase.headline()));
         self.spec.review_hibernation(&mut observation, has_begun);
         let limit = Micros::from_millis(crate::limits::TRIAL_OUTAGE_MS);
         let is_refused = |name: &&String| {

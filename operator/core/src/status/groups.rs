@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
 
-use super::condition_builder::build_condition;
 use super::fields::{saturating_i32, saturating_i64, truncate_text};
 use super::inputs::Inputs;
+use super::problem::State;
 use crate::model::GroupName;
 use crate::plan::{GroupPlan, Member};
 
@@ -72,31 +72,19 @@ fn node_row(inputs: Inputs<'_>, member: &Member) -> GroupNodeStatus {
 }
 
 /// `GroupsInSync`, if the cluster has groups. Its reason is that of the worst one, which comes first.
-pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
+pub(super) fn state(inputs: Inputs<'_>) -> Option<State> {
     let mut groups = listed(inputs);
     groups.sort_by_key(|group| Reverse(group.state));
     let worst = groups.first()?.state;
-    let kind = names::CONDITION_GROUPS_IN_SYNC;
-    if let Some(refusal) = inputs.tracker.refusals.of_groups() {
-        let reason = ConditionReason::ObjectRefused.as_str();
-        return Some(build_condition(
-            inputs,
-            kind,
-            "False",
-            reason,
-            &refusal.message,
-        ));
-    }
-    let problems: Vec<String> = groups
+    let behind = groups
         .iter()
-        .filter(|group| group.state != GroupReason::InSync)
-        .map(|group| format!("{}: {}", group.name, group.why))
-        .collect();
-    let (status, message) = if problems.is_empty() {
-        ("True", "every group is caught up".to_owned())
-    } else {
-        ("False", problems.join("; "))
-    };
-    let reason = worst.as_str();
-    Some(build_condition(inputs, kind, status, reason, &message))
+        .filter(|group| group.state != GroupReason::InSync);
+    let behind = behind.map(|group| format!("{}: {}", group.name, group.why));
+    Some(match inputs.tracker.refusals.of_groups() {
+        Some(refusal) => State::fails(ConditionReason::ObjectRefused, &refusal.message),
+        None if worst == GroupReason::InSync => {
+            State::holds(worst.into(), "every group is caught up")
+        }
+        None => State::fails(worst.into(), Vec::from_iter(behind).join("; ")),
+    })
 }

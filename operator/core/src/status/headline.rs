@@ -1,132 +1,141 @@
-//! The one-line summary in `status.phase`.
+//! Derives the one-line summary in `status.phase` from the problems.
 
-use standby_api::reasons::{ConditionReason, Phase};
+use standby_api::reasons::{BackupReason, ConditionReason as Reason, Phase};
 
-use super::conditions::standby_shortfall;
 use super::fields::truncate;
 use super::inputs::Inputs;
-use super::{refusals, shortage, site, storage};
-use crate::health::compatibility::mismatches;
+use super::problem::{Aspect, Problem, Problems};
+use super::readiness::standby_shortfall;
 use crate::model::PhaseExt;
 use crate::plan::RolloutStep;
 use crate::rules::damage;
-use crate::rules::rollout::trial::Hold;
-use crate::tracker::Impact;
 
 /// The length limit of the summary, in characters.
 const HEADLINE_LENGTH_MAX: usize = 250;
 
-/// Summarizes the cluster's state. `unhealthy` lists the wanted nodes that are not healthy.
-pub(super) fn headline(inputs: Inputs<'_>, unhealthy: &[&str]) -> String {
+/// The summary and its explanation: those of the most urgent problem, or else of the phase.
+/// `unhealthy` lists the wanted nodes that are not healthy.
+pub(super) fn headline(
+    inputs: Inputs<'_>,
+    problems: &Problems,
+    unhealthy: &[&str],
+) -> (String, String) {
     let plan = inputs.plan;
     if plan.withheld.is_some() {
-        return "Paused".into();
+        return ("Paused".into(), plan.why.clone());
     }
-    if refusals::stalling(inputs).is_some() && !plan.phase.is_stalled() {
-        return "Waiting for user action: the API server refuses an object".into();
+    let leading = problems
+        .list
+        .iter()
+        .filter(|problem| says_more_than(problem, plan.phase))
+        .filter_map(|problem| Some((problem, title(inputs, problem, unhealthy)?)))
+        // A blocked replacement explains why a node is missing.
+        .min_by_key(|(problem, _)| match problem.reason {
+            Reason::VolumeReplacementBlocked => problem.impact.min(Aspect::Change),
+            _ => problem.impact,
+        });
+    match leading {
+        Some((problem, title)) => (
+            truncate(&title, HEADLINE_LENGTH_MAX),
+            Vec::from_iter(problem.sentences()).join("; "),
+        ),
+        None => (plan.phase.headline().into(), plan.why.clone()),
     }
-    let progress = damage(inputs)
-        .or_else(|| class_change(inputs))
-        .or_else(|| rollout_progress(&plan.rollout));
-    let expired = inputs.tracker.certificates.expired(Impact::Indirect);
-    let summary = match plan.phase {
-        Phase::Healthy | Phase::Alone | Phase::Replica if expired.is_some() => {
-            "Waiting for user action: a certificate has expired"
+}
+
+/// Any problem says more than a steady phase. Any other phase is a problem itself, and gives way only
+/// to what may prolong it.
+fn says_more_than(problem: &Problem, phase: Phase) -> bool {
+    match problem.impact {
+        _ if phase.is_steady() => true,
+        Aspect::Stall if problem.reason == Reason::ObjectRefused => !phase.is_stalled(),
+        Aspect::Stall => phase.has_stable_primary() || phase == Phase::AwaitingNodes,
+        Aspect::Restore => phase == Phase::AwaitingNodes,
+        _ => false,
+    }
+}
+
+/// The summary of `problem`. It has none if the user has chosen it, or another problem repeats it.
+fn title(inputs: Inputs<'_>, problem: &Problem, unhealthy: &[&str]) -> Option<String> {
+    use Aspect as A;
+    use BackupReason as B;
+
+    let (plan, reason) = (inputs.plan, problem.reason);
+    Some(match (problem.impact, reason) {
+        (A::Writes, Reason::DiskFull | Reason::MemoryFull | Reason::QuotaReached) => {
+            "Writes are refused: out of space".into()
         }
-        Phase::Healthy if shortage::of_primary(inputs).is_some() => {
-            "Writes are refused: out of space"
+        (A::Writes, _)
+        | (A::Change | A::Redundancy, Reason::Phase(_) | Reason::SingleHost)
+        | (_, Reason::BackupReason(B::NoArchive | B::NotRestored | B::Suspended)) => return None,
+        (A::Stall, _) | (_, Reason::VolumeReplacementBlocked) => {
+            format!("Waiting for user action: {}", obstacle(reason, plan.phase))
         }
-        Phase::Healthy if Hold::after_any_rollback(&inputs.observation.cluster).is_some() => {
-            "Waiting for user action: the new pod spec was rolled back"
-        }
-        Phase::Healthy => match (&progress, unhealthy) {
-            (Some(progress), _) => progress,
-            (None, []) => &settled(inputs),
-            (None, [name]) if plan.resyncs.contains_key(*name) => {
-                &format!("{name} {}", plan.resyncs[*name])
+        (A::Restore, Reason::BackupReason(B::Restoring)) => "Restoring".into(),
+        (A::Restore, Reason::BackupReason(B::Mirroring)) => "Following etcd".into(),
+        (A::Restore, Reason::BackupReason(B::CuttingOver)) => "Cutover in progress".into(),
+        (A::Restore, Reason::BackupReason(B::SourceRunning)) => "Waiting for etcd to stop".into(),
+        (A::Restore, _) => "Waiting for the mirror".into(),
+        (A::Upstream, _) => format!("Replica cluster, not replicating: {reason}"),
+        (A::Damage, _) => {
+            let names = damage::damaged(inputs.observation).map(|(name, _)| name.as_str());
+            match Vec::from_iter(names).as_slice() {
+                [] => "The nodes' data differs".into(),
+                names => format!("Damaged data on {}", names.join(", ")),
             }
-            (None, _) => &format!("Waiting for {}", unhealthy.join(", ")),
-        },
-        Phase::Alone => "Degraded: a single copy acknowledges writes",
-        Phase::ViewUnknown => "Reading the recorded view",
-        Phase::AwaitingNodes if mismatches(inputs.observation).next().is_some() => {
-            "Waiting for user action: a node's image or volume does not suit this cluster"
         }
-        Phase::AwaitingNodes => "Setting up: waiting for the nodes",
-        Phase::FirstView => "Setting up the primary",
-        Phase::Recovering => "Recovering a lost view",
-        Phase::RecoveryBlocked => "Waiting for user action: a view was lost",
-        Phase::Adopting => "Waiting for the primary to take its role",
-        Phase::Establishing => "Setting up the synchronous standby",
-        Phase::ReplacingSynchronous => "Replacing the synchronous standby",
-        Phase::DroppingPendingStandby => "Replacing a node that does not keep up",
-        Phase::PreparingSwitchover => "Preparing a switchover",
-        Phase::SwitchingOver => "Switchover in progress",
-        Phase::PrimaryFenced => "The primary is fenced and no node can take over",
-        Phase::Suspected => "The operator cannot reach the primary",
-        Phase::Confirming => "Primary failed: waiting for node reports",
-        Phase::FailoverThrottled => "Primary unreachable again: failover is throttled",
-        Phase::FailingOver => "Failing over",
-        Phase::Starting => "Starting the in-sync nodes",
-        Phase::FailoverBlocked => "Primary failed and no node can be promoted",
-        Phase::AwaitingManualFailover => "Waiting for user action: the primary failed",
-        Phase::Hibernating => "Hibernating",
-        Phase::Hibernated => "Hibernated",
-        Phase::Deleting => "Deleting",
-        Phase::Replica => &match site::replicating(inputs.observation) {
-            Some(link) if !link.works => {
-                format!("Replica cluster, not replicating: {}", link.reason)
-            }
-            _ => progress.unwrap_or_else(|| "Replica cluster".to_owned()),
+        (A::Change, _) => match &plan.storage.class_change {
+            Some(progress) => format!("Replacing volumes: {progress}"),
+            None => rollout_progress(&plan.rollout)?,
         },
-        Phase::Demoting => "Stopping writes for a site switchover",
-        Phase::PromotingSite => "Becoming the home site",
-        Phase::Superseded => "Superseded: another site was promoted by force",
-    };
-    truncate(summary, HEADLINE_LENGTH_MAX)
+        (_, Reason::Degraded) => Phase::Alone.headline().into(),
+        (A::Readiness, _) => match (unhealthy, standby_shortfall(inputs.observation)) {
+            ([], Some(shortfall)) => format!("Degraded: {shortfall}"),
+            ([], None) => format!("Not ready: {reason}"),
+            ([name], _) if let Some(resync) = plan.resyncs.get(*name) => format!("{name} {resync}"),
+            _ => format!("Waiting for {}", unhealthy.join(", ")),
+        },
+        (A::Latency, _) => {
+            let slow = plan.slow_nodes.iter().map(|node| match node.shortage {
+                Some(shortage) => format!("{} is slow ({})", node.name, shortage.label()),
+                None => format!("{} is slow ({} ms)", node.name, node.latency.as_millis()),
+            });
+            Vec::from_iter(slow).join(", ")
+        }
+        (A::Storage, _) => format!("The database needs attention: {reason}"),
+        (A::Import, _) => "Import in progress".into(),
+        (A::Backups, Reason::BackupReason(B::AwaitingFirstBackup)) => {
+            "Waiting for the first backup".into()
+        }
+        (A::Backups, _) => format!("Backups are failing: {reason}"),
+        (A::Groups, _) => format!("A replica group is not in sync: {reason}"),
+        (A::Sites, _) => format!("A site is not connected: {reason}"),
+        (A::Services, _) => "The API server refuses a Service".into(),
+        (A::Relay, _) => format!("The relay is not ready: {reason}"),
+        (A::EarlierArchive, _) => "The store has backups of an earlier cluster".into(),
+        (A::Redundancy, _) => format!("Degraded: {reason}"),
+    })
 }
 
-/// The summary of a cluster whose nodes are all healthy and up to date.
-fn settled(inputs: Inputs<'_>) -> String {
-    if let Some(shortfall) = standby_shortfall(inputs.observation) {
-        return format!("Degraded: {shortfall}");
+/// What the administrator must deal with. A reason without words of its own stands for itself.
+fn obstacle(reason: Reason, phase: Phase) -> &'static str {
+    match reason {
+        Reason::Invalid => "the spec is invalid",
+        Reason::ObjectRefused => "the API server refuses an object",
+        Reason::CertificateExpired => "a certificate has expired",
+        Reason::RolledBack => "the new pod spec was rolled back",
+        Reason::MemoryFull | Reason::QuotaReached => "a limit is too low for the data",
+        Reason::VolumeReplacementBlocked => "the volumes cannot be replaced",
+        Reason::NodesNotHealthy => "a node does not start",
+        Reason::NoSynchronousNode => "writes wait for a standby",
+        Reason::UnsupportedImage | Reason::InterfaceMismatch => {
+            "a node's image or volume does not suit this cluster"
+        }
+        Reason::BackupReason(_) if phase == Phase::AwaitingNodes => "the restore failed",
+        Reason::BackupReason(_) => "the mirror is stuck",
+        Reason::Phase(_) => "writes have stopped",
+        other => other.as_str(),
     }
-    let slow = inputs.plan.slow_nodes.iter();
-    let slow: Vec<String> = slow
-        .map(|node| match node.shortage {
-            Some(shortage) => format!("{} is slow ({})", node.name, shortage.label()),
-            None => format!("{} is slow ({} ms)", node.name, node.latency.as_millis()),
-        })
-        .collect();
-    if !slow.is_empty() {
-        return slow.join(", ");
-    }
-    match storage::warnings(inputs).first() {
-        Some((reason, _)) => format!("The database needs attention: {reason}"),
-        None if storage::is_importing(inputs) => "Import in progress".to_owned(),
-        None => "Cluster in healthy state".to_owned(),
-    }
-}
-
-fn damage(inputs: Inputs<'_>) -> Option<String> {
-    let damaged = damage::damaged(inputs.observation);
-    let names: Vec<&str> = damaged.map(|(name, _)| name.as_str()).collect();
-    if names.is_empty() {
-        return damage::hash_mismatch(inputs.observation).map(|_| "The nodes' data differs".into());
-    }
-    Some(format!("Damaged data on {}", names.join(", ")))
-}
-
-fn class_change(inputs: Inputs<'_>) -> Option<String> {
-    let storage = &inputs.plan.storage;
-    let mut warnings = storage.warnings.iter();
-    if warnings.any(|(reason, _)| *reason == ConditionReason::VolumeReplacementBlocked) {
-        return Some("Waiting for user action: the volumes cannot be replaced".into());
-    }
-    Some(format!(
-        "Replacing volumes: {}",
-        storage.class_change.as_ref()?
-    ))
 }
 
 /// The progress of a rolling update. `None` if there is none, or if it is not waiting for a

@@ -7,7 +7,7 @@ use crate::plan::Plan;
 use crate::tracker::Tracker;
 
 #[derive(Clone, Copy)]
-pub(super) struct Inputs<'a> {
+pub(crate) struct Inputs<'a> {
     pub observation: &'a Observation,
     pub plan: &'a Plan,
     pub tracker: &'a Tracker,

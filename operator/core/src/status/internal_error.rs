@@ -1,11 +1,11 @@
 //! The status of a cluster without a plan: its reconcile has panicked, or it refuses its retained PVCs.
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::reasons::{BackupReason, ConditionReason};
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
+use super::conditions::condition;
 use super::fields::truncate_text;
 
 /// The stored status of `resource`, with conditions that name `error`.
@@ -19,7 +19,7 @@ pub fn after_internal_error(
         "a bug keeps the operator from reconciling this cluster, so it cannot fail over; the operator \
          keeps trying. Please report it: {error}"
     );
-    let reason = ConditionReason::InternalError.as_str();
+    let reason = ConditionReason::InternalError;
     let conditions = [
         (names::CONDITION_READY, "Unknown", reason),
         (names::CONDITION_AVAILABLE, "Unknown", reason),
@@ -36,8 +36,8 @@ pub fn after_refusal(
     refusal: &str,
     wall: Timestamp,
 ) -> StandbyClusterStatus {
-    let reason = BackupReason::RestoreFailed.as_str();
-    let not_restored = BackupReason::NotRestored.as_str();
+    let reason = BackupReason::RestoreFailed.into();
+    let not_restored = BackupReason::NotRestored.into();
     let conditions = [
         (names::CONDITION_READY, "False", reason),
         (names::CONDITION_AVAILABLE, "False", reason),
@@ -54,26 +54,16 @@ pub fn after_refusal(
 /// The stored status of `resource`, with each type of condition set to a status and a reason.
 fn with_conditions(
     resource: &StandbyCluster,
-    wanted: [(&str, &str, &str); 4],
+    wanted: [(&str, &str, ConditionReason); 4],
     message: &str,
     wall: Timestamp,
 ) -> StandbyClusterStatus {
     let mut status = resource.status.clone().unwrap_or_default();
-    for (kind, state, reason) in wanted {
-        let conditions = &mut status.conditions;
-        let previous = conditions
-            .extract_if(.., |condition| condition.type_ == kind)
-            .next();
-        let unchanged = previous.filter(|previous| previous.status == state);
-        conditions.push(Condition {
-            type_: kind.to_owned(),
-            status: state.to_owned(),
-            reason: reason.to_owned(),
-            message: truncate_text(message),
-            last_transition_time: unchanged
-                .map_or(Time(wall), |previous| previous.last_transition_time),
-            observed_generation: resource.metadata.generation,
-        });
+    let generation = resource.metadata.generation;
+    for state in wanted {
+        let new = condition(state, message, generation, Some(&status), wall);
+        status.conditions.retain(|old| old.type_ != new.type_);
+        status.conditions.push(new);
     }
     status
 }

@@ -5,7 +5,6 @@
 //! ([`cluster_facts`](crate::model::cluster_facts)) and to seed a new operator's tracker
 //! ([`Tracker::restore_from_status`]).
 
-mod condition_builder;
 mod conditions;
 mod failovers;
 pub(crate) mod fields;
@@ -16,6 +15,8 @@ mod internal_error;
 mod nodes;
 mod normalize;
 mod outage;
+mod problem;
+mod readiness;
 mod refusals;
 mod relay;
 mod requests;
@@ -23,17 +24,19 @@ mod routes;
 mod scrubs;
 mod shortage;
 mod site;
+mod stalls;
 mod storage;
 
+use standby_api::reasons::ConditionReason;
 use standby_api::{StandbyClusterStatus, names};
 
 pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
-use self::inputs::Inputs;
+pub(crate) use self::inputs::Inputs;
 pub use self::internal_error::{after_internal_error, after_refusal};
 pub use self::normalize::{differs, strip_numbers};
-use crate::model::Moment;
-use crate::model::Observation;
+pub(crate) use self::problem::{Aspect, Problems, State};
+use crate::model::{Moment, Observation};
 use crate::plan::Plan;
 use crate::rules::site::own_nodes;
 use crate::tracker::Tracker;
@@ -56,15 +59,33 @@ pub fn status(
         previous,
         moment,
     };
+    let (mut status, problems) = draft(inputs, spec_error);
+    summarize(inputs, &problems, &mut status);
+    status
+}
+
+/// Sets the conditions, the headline and its explanation.
+pub(crate) fn summarize(
+    inputs: Inputs<'_>,
+    problems: &Problems,
+    status: &mut StandbyClusterStatus,
+) {
+    let unhealthy = nodes::unhealthy(inputs, &status.nodes);
+    let (headline, why) = headline::headline(inputs, problems, &unhealthy);
+    (status.phase, status.why) = (Some(headline), Some(truncate_text(&why)));
+    status.conditions = conditions::conditions(inputs, problems);
+}
+
+/// The status without its summary, and the problems apart from those of backups.
+pub(crate) fn draft(
+    inputs: Inputs<'_>,
+    spec_error: Option<&str>,
+) -> (StandbyClusterStatus, Problems) {
+    let (observation, plan, previous) = (inputs.observation, inputs.plan, inputs.previous);
     let cluster = &observation.cluster;
     let view = observation.view();
     let nodes = nodes::rows(inputs);
-    let unhealthy: Vec<&str> = cluster
-        .wanted
-        .iter()
-        .map(String::as_str)
-        .filter(|name| !nodes.iter().any(|row| row.healthy && row.name == *name))
-        .collect();
+    let unhealthy = nodes::unhealthy(inputs, &nodes);
     let (healthy, wanted) = match plan.own_group() {
         Some(own) => (
             own.members.iter().filter(|member| member.serving).count(),
@@ -87,20 +108,10 @@ pub fn status(
         .iter()
         .find(|row| unhealthy.contains(&row.name.as_str()));
     let cause = first_unhealthy.map(|row| format!("; {}: {}", row.name, row.reason));
-    let mut conditions =
-        conditions::conditions(inputs, healthy, &cause.unwrap_or_default(), spec_error);
-    conditions.extend(groups::condition(inputs));
-    conditions.extend(conditions::site_condition(inputs));
-    conditions.extend(routes::conditions(inputs));
-    conditions.extend(storage::conditions(inputs));
-    conditions.extend(scrubs::condition(inputs));
-    conditions.extend(nodes::slow_condition(inputs));
+    let problems = problems(inputs, healthy, &cause.unwrap_or_default(), spec_error);
     let scrubs = scrubs::rows(inputs);
-    StandbyClusterStatus {
-        conditions,
+    let status = StandbyClusterStatus {
         observed_generation: Some(cluster.generation),
-        phase: Some(headline::headline(inputs, &unhealthy)),
-        why: Some(truncate_text(&plan.why)),
         next: requests::next_steps(plan),
         options: requests::options(plan),
         orders: requests::rows(inputs, scrubs::verdict(inputs, &scrubs).as_ref()),
@@ -124,5 +135,29 @@ pub fn status(
         site: site::status(inputs),
         failovers: failovers::rows(inputs),
         ..Default::default()
+    };
+    (status, problems)
+}
+
+fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<&str>) -> Problems {
+    let mut problems = Problems::default();
+    let writes = readiness::report(inputs, healthy, cause, &mut problems);
+    problems.list.extend(stalls::stalls(inputs));
+    outage::report(inputs, &writes, &mut problems);
+    problems.set(Aspect::Change, stalls::change(inputs, &problems));
+    // This follows the change, because the operator goes on with the last valid spec.
+    let invalid = spec_error.map(|error| Aspect::Stall.problem(ConditionReason::Invalid, error));
+    problems.list.extend(invalid);
+    if let Some(state) = groups::state(inputs) {
+        problems.set(Aspect::Groups, state);
     }
+    if let Some((aspect, link)) = site::link(inputs.observation) {
+        problems.set(aspect, link);
+    }
+    routes::report(inputs, &mut problems);
+    problems.list.extend(storage::import(inputs));
+    problems.list.extend(storage::warnings(inputs));
+    problems.list.extend(scrubs::damage(inputs));
+    problems.list.extend(nodes::slow(inputs));
+    problems
 }

@@ -1,12 +1,12 @@
 //! The per-node rows in `status.nodes`, and the condition `SlowNodes`.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::NodeStatus;
 use standby_api::reasons::ConditionReason;
-use standby_api::{NodeStatus, names};
 
-use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
+use super::problem::{Aspect, Problem};
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
@@ -78,22 +78,25 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
     row
 }
 
-/// `SlowNodes`, while there is one.
-pub(super) fn slow_condition(inputs: Inputs<'_>) -> Option<Condition> {
-    let slow = &inputs.plan.slow_nodes;
-    let (awaited, others): (Vec<_>, Vec<_>) = slow
-        .iter()
-        .partition(|node| inputs.observation.view_needs(&node.name));
-    let reason = if awaited.is_empty() {
-        ConditionReason::ReplicaSlow
-    } else {
-        ConditionReason::WritesDelayed
-    };
-    let nodes = awaited.iter().chain(&others);
-    let parts: Vec<String> = nodes.map(ToString::to_string).collect();
-    let kind = names::CONDITION_SLOW_NODES;
-    let message = parts.join("; ");
-    (!slow.is_empty()).then(|| build_condition(inputs, kind, "True", reason.as_str(), &message))
+/// The problems of `SlowNodes`. The nodes that writes wait for are first.
+pub(super) fn slow(inputs: Inputs<'_>) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(inputs.plan.slow_nodes.iter().map(|node| {
+        let reason = if inputs.observation.view_needs(&node.name) {
+            ConditionReason::WritesDelayed
+        } else {
+            ConditionReason::ReplicaSlow
+        };
+        Aspect::Latency.problem(reason, node.to_string())
+    }));
+    problems.sort_by_key(|problem| problem.reason == ConditionReason::ReplicaSlow);
+    problems
+}
+
+/// The wanted nodes that have no healthy row.
+pub(super) fn unhealthy<'a>(inputs: Inputs<'a>, rows: &[NodeStatus]) -> Vec<&'a str> {
+    let wanted = inputs.observation.cluster.wanted.iter().map(String::as_str);
+    let is_healthy = |name: &str| rows.iter().any(|row| row.healthy && row.name == name);
+    wanted.filter(|name| !is_healthy(name)).collect()
 }
 
 /// Describes what a healthy node is doing (`Ok`), or what is wrong with it (`Err`).

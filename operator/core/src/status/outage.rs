@@ -1,75 +1,51 @@
-//! Decides whether an outage is stalled: it is after a minute, unless something is advancing.
+//! Describes an outage, which is stalled once it has made no progress for a minute.
 //!
 //! That decision knows no causes. The message repeats what the nodes and Kubernetes report, and a cause
 //! that the operator recognizes only adds a remedy.
 
 use standby_api::reasons::{ConditionReason as Reason, Phase};
-use standby_core::Micros;
 
+use super::conditions::is_uncertain;
 use super::inputs::Inputs;
 use super::nodes::check_health;
+use super::problem::Aspect::Stall;
+use super::problem::{Problems, State};
 use super::shortage::{self, Remedy};
 use crate::health::writes::{self, Obstacle};
-use crate::limits;
-use crate::model::{NodeFacts, NodeReport};
-use crate::tracker::Outage;
 
-/// What `Stalled` says about an outage.
-pub(super) enum Verdict {
-    /// It is advancing or has only just begun, as the message says.
-    Waiting(String),
-    /// The reason, and the sentences of the message.
-    Stalled(Reason, Vec<String>),
-}
-
-/// Evaluates the outage, if there is one. `reason` and `summary` are those of `Available`.
-pub(super) fn verdict(inputs: Inputs<'_>, reason: Reason, summary: &str) -> Option<Verdict> {
-    let outage = inputs.tracker.outage.as_ref()?;
-    let shortage = shortage::witness(inputs).and_then(|report| shortage::remedy(inputs, report));
-    // Nothing can make room that the spec does not grant, so there is no need to wait.
-    let needs_edit = matches!(shortage, Some(Remedy::EditSpec(_)));
-    if let Some(progress) = progress(inputs, outage).filter(|_| !needs_edit) {
-        return Some(Verdict::Waiting(progress));
+/// Adds the problems of a stalled outage, or else says what `Stalled` is waiting for.
+pub(super) fn report(inputs: Inputs<'_>, writes: &State, problems: &mut Problems) {
+    let mut wait_for = |message: &str| {
+        let normal = (Reason::Progressing, message.to_owned());
+        problems.normal.insert(Stall, normal);
+    };
+    let (summary, now) = (&writes.message, inputs.moment.now);
+    if is_uncertain(writes.reason) {
+        return wait_for(summary);
     }
-    let mut sentences = vec![summary.to_owned()];
-    let (reason, remedies) = remedies(inputs, reason);
+    let Some(outage) = inputs.tracker.outage.as_ref().filter(|_| !writes.works) else {
+        return wait_for("no manual intervention is needed");
+    };
+    // The planner's explanation may quote a node.
     let causes = causes(inputs).filter(|(_, cause)| !summary.contains(cause));
     let causes = causes.map(|(name, cause)| format!("{name}: {cause}"));
-    let is_young = outage.idle(inputs.moment.now) < Micros::from_millis(limits::OUTAGE_IDLE_MS);
-    if is_young && !needs_edit {
-        sentences.extend(causes);
-        return Some(Verdict::Waiting(sentences.join("; ")));
+    let shortage = shortage::witness(inputs).and_then(|report| shortage::remedy(inputs, report));
+    // Nothing can make room that the spec does not grant, so there is no need to wait.
+    if !outage.is_stalled(now) && !matches!(shortage, Some(Remedy::EditSpec(_))) {
+        let state = Vec::from_iter([summary.clone()].into_iter().chain(causes)).join("; ");
+        return wait_for(outage.recent_progress(now).unwrap_or(&state));
     }
+    let (reason, mut remedies) = remedies(inputs, writes.reason);
+    if inputs.plan.withheld.is_some() {
+        remedies.insert(0, "the cluster is paused".to_owned());
+    }
+    let mut problem = Stall.problem(reason, summary);
+    problem.remedy = (!remedies.is_empty()).then(|| remedies.join("; "));
     // A long message is cut off, so the remedies come first.
-    let is_paused = inputs.plan.withheld.is_some();
-    sentences.extend(is_paused.then(|| "the cluster is paused".to_owned()));
-    sentences.extend(remedies.into_iter().chain(causes));
-    Some(Verdict::Stalled(reason, sentences))
-}
-
-/// Names what is advancing, if anything is.
-fn progress(inputs: Inputs<'_>, outage: &Outage) -> Option<String> {
-    let now = inputs.moment.now;
-    if let Some(progress) = outage.recent_progress(now) {
-        return Some(progress.to_owned());
-    }
-    let mut nodes = inputs.observation.nodes.iter();
-    if let Some((name, _)) = nodes.find(|(name, facts)| {
-        facts.live().is_some_and(NodeReport::needs_larger_volume) && inputs.plan.expands(name)
-    }) {
-        return Some(format!("the volume of {name} is being expanded"));
-    }
-    // A start shows no figures, and each new pod would begin another, so all share one timeout.
-    let limit = Micros::from_millis(limits::POD_STUCK_MS);
-    let is_new = |facts: &NodeFacts| {
-        let created_at = facts.pod.as_ref().and_then(|pod| pod.created_at);
-        let age = created_at.map(|at| inputs.moment.wall.duration_since(at));
-        age.is_none_or(|age| age.as_micros() < i128::from(limit.0))
-    };
-    let mut nodes = inputs.observation.nodes.iter();
-    let starting = nodes.find(|(_, facts)| facts.is_starting(now) && is_new(facts));
-    let (name, _) = starting.filter(|_| outage.idle(now) < limit)?;
-    Some(format!("{name} is starting"))
+    problems.list.push(problem);
+    problems
+        .list
+        .extend(causes.map(|cause| Stall.problem(reason, cause)));
 }
 
 /// What is wrong with each node, apart from a shortage that `Available` has named.

@@ -1,14 +1,14 @@
 //! `status.scrubs`, the condition `DataDamaged`, and the outcome of a requested scrub.
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::orders::short;
 use standby_api::reasons::ConditionReason;
 use standby_api::{OrderOutcome, ScrubStatus, names};
 
-use super::condition_builder::build_condition;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
+use super::problem::{Aspect, Problem};
 use crate::model::{NodeFacts, Observation, ScrubReport};
 use crate::plan::{Delay, Outcome, RequestVerdict};
 use crate::rules::damage;
@@ -69,34 +69,18 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
     })
 }
 
-/// `DataDamaged`, while a copy is damaged or two differ.
-pub(super) fn condition(inputs: Inputs<'_>) -> Option<Condition> {
-    let rebuilds = inputs.plan.storage.rebuilds.iter();
-    let (blocked, waiting): (Vec<_>, Vec<_>) =
-        rebuilds.partition(|delay| matches!(delay, Delay::Blocked(_)));
+/// The problems of `DataDamaged`: copies that differ, that cannot be rebuilt, and that will be.
+pub(super) fn damage(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
+    let mut rebuilds = Vec::from_iter(inputs.plan.storage.rebuilds.iter().map(
+        |delay| match delay {
+            Delay::Blocked(why) => Aspect::Damage.problem(ConditionReason::RepairBlocked, why),
+            Delay::Waiting(why) => Aspect::Damage.problem(ConditionReason::Repairing, why),
+        },
+    ));
+    rebuilds.sort_by_key(|problem| problem.reason == ConditionReason::Repairing);
     let mismatch = damage::hash_mismatch(inputs.observation);
-    let reason = if mismatch.is_some() {
-        ConditionReason::HashMismatch
-    } else if !blocked.is_empty() {
-        ConditionReason::RepairBlocked
-    } else if waiting.is_empty() {
-        return None;
-    } else {
-        ConditionReason::Repairing
-    };
-    let parts = mismatch
-        .as_deref()
-        .into_iter()
-        .chain(blocked.into_iter().chain(waiting).map(Delay::why));
-    let kind = names::CONDITION_DATA_DAMAGED;
-    let message = parts.collect::<Vec<_>>().join("; ");
-    Some(build_condition(
-        inputs,
-        kind,
-        "True",
-        reason.as_str(),
-        &message,
-    ))
+    let mismatch = mismatch.map(|why| Aspect::Damage.problem(ConditionReason::HashMismatch, why));
+    mismatch.into_iter().chain(rebuilds)
 }
 
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if

@@ -3,6 +3,7 @@
 use standby_api::reasons::{ConditionReason as Reason, Phase};
 
 use super::inputs::Inputs;
+use super::problem::State;
 use crate::health::{connectivity, writes};
 use crate::model::{NodeReport, Observation, PvcFacts};
 use crate::plan::RolloutStep;
@@ -33,8 +34,8 @@ pub(super) fn witness(inputs: Inputs<'_>) -> Option<&NodeReport> {
     inputs.observation.live_primary().or(standby)
 }
 
-/// The reason and message if the primary rejects writes for lack of space.
-pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<(Reason, String)> {
+/// The state of the writes if the primary rejects them for lack of space.
+pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<State> {
     let primary = witness(inputs)?;
     let name = &primary.node.name;
     let (reason, problem) = if primary.disk_full {
@@ -57,7 +58,8 @@ pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<(Reason, String)> {
     };
     let remedy = remedy(inputs, primary).map(|remedy| format!("; {}", remedy.text()));
     let remedy = remedy.unwrap_or_default();
-    Some((reason, format!("writes are refused: {problem}{remedy}")))
+    let message = format!("writes are refused: {problem}{remedy}");
+    Some(State::fails(reason, message))
 }
 
 /// The remedy for the node of `report`, if it is full.

@@ -7,33 +7,26 @@ use standby_api::site::{FeedSite, FeedSiteStatus, SiteRole, SiteStatus};
 use super::fields::saturating_i64;
 use super::groups;
 use super::inputs::Inputs;
+use super::problem::{Aspect, State};
 use crate::model::{FeedFailure, FeedState, NodeFacts, Observation, Subscription};
 use crate::rules::site;
 
 /// Whether replication between sites works, and why.
-pub(super) struct Link {
-    pub works: bool,
-    pub reason: SiteReason,
-    pub message: String,
-}
+type Link = State<SiteReason>;
 
-fn broken(reason: SiteReason, message: impl Into<String>) -> Link {
-    Link {
-        works: false,
-        reason,
-        message: message.into(),
+/// `Replicating` in a replica cluster, or `SitesConnected` at a home that lists sites.
+pub(super) fn link(observation: &Observation) -> Option<(Aspect, Link)> {
+    if observation.cluster.hibernated {
+        return None;
     }
+    let upstream = replicating(observation).map(|link| (Aspect::Upstream, link));
+    upstream.or_else(|| Some((Aspect::Sites, sites_connected(observation)?)))
 }
 
 fn working(observation: &Observation, reason: SiteReason, message: String) -> Link {
-    let warning = site::expiring_certificates(observation).into_iter().next();
-    let (reason, message) = warning.map_or((reason, message), |warning| {
-        (SiteReason::CertificateExpiring, warning)
-    });
-    Link {
-        works: true,
-        reason,
-        message,
+    match site::expiring_certificates(observation).into_iter().next() {
+        Some(warning) => Link::holds(SiteReason::CertificateExpiring, warning),
+        None => Link::holds(reason, message),
     }
 }
 
@@ -91,7 +84,7 @@ fn site_row(inputs: Inputs<'_>, listed: &FeedSite) -> FeedSiteStatus {
 }
 
 /// `SitesConnected`, for a home site that lists other sites.
-pub(super) fn sites_connected(observation: &Observation) -> Option<Link> {
+fn sites_connected(observation: &Observation) -> Option<Link> {
     let sites = &observation.cluster.sites;
     if sites.is_replica() || sites.listed().is_empty() {
         return None;
@@ -104,7 +97,7 @@ pub(super) fn sites_connected(observation: &Observation) -> Option<Link> {
              stop this one",
             rival.site
         );
-        return Some(broken(SiteReason::SplitBrain, message));
+        return Some(Link::fails(SiteReason::SplitBrain, message));
     }
     let names = sites.listed().iter().map(|site| site.name.as_str());
     let missing: Vec<&str> = names
@@ -115,12 +108,12 @@ pub(super) fn sites_connected(observation: &Observation) -> Option<Link> {
         working(observation, SiteReason::AllConnected, message)
     } else {
         let message = format!("not subscribed: {}", missing.join(", "));
-        broken(SiteReason::SiteDisconnected, message)
+        Link::fails(SiteReason::SiteDisconnected, message)
     })
 }
 
 /// `Replicating`, for a replica cluster.
-pub(super) fn replicating(observation: &Observation) -> Option<Link> {
+fn replicating(observation: &Observation) -> Option<Link> {
     let cluster = &observation.cluster;
     if !cluster.sites.is_replica() {
         return None;
@@ -128,7 +121,7 @@ pub(super) fn replicating(observation: &Observation) -> Option<Link> {
     if cluster.sites.replica_of.is_none() {
         let message = "spec.replicaOf is not set; set it to follow the home site. Removing it does \
              not promote this site; `kubectl standby promote-site` does";
-        return Some(broken(SiteReason::NotFollowing, message));
+        return Some(Link::fails(SiteReason::NotFollowing, message));
     }
     let diverged: Vec<&str> = site::diverged(observation)
         .map(|node| &*node.name)
@@ -139,7 +132,7 @@ pub(super) fn replicating(observation: &Observation) -> Option<Link> {
              standby rejoin` discards them",
             diverged.join(", ")
         );
-        return Some(broken(SiteReason::Diverged, message));
+        return Some(Link::fails(SiteReason::Diverged, message));
     }
     let live = site::own_nodes(observation).filter(|(_, facts)| facts.live().is_some());
     let feeds: Vec<&Subscription> = live
@@ -155,7 +148,7 @@ fn link_of(observation: &Observation, feeds: &[&Subscription]) -> Link {
         return working(observation, SiteReason::Streaming, message);
     }
     if feeds.iter().any(|feed| feed.state == FeedState::Resyncing) {
-        return broken(SiteReason::Resyncing, "a snapshot is arriving");
+        return Link::fails(SiteReason::Resyncing, "a snapshot is arriving");
     }
     let failures = feeds
         .iter()
@@ -163,20 +156,22 @@ fn link_of(observation: &Observation, feeds: &[&Subscription]) -> Link {
     let worst = failures.max_by_key(|(reason, _)| reason.needs_intervention());
     match (worst, site::token(observation)) {
         (Some((reason, message)), _) if reason.needs_intervention() => {
-            broken(reason, format!("{message}{}", advice(observation, reason)))
+            Link::fails(reason, format!("{message}{}", advice(observation, reason)))
         }
         (_, Some(token)) => {
             let message = format!(
                 "site {} has not taken over; see .status.site.token",
                 token.site
             );
-            broken(SiteReason::AwaitingPromotion, message)
+            Link::fails(SiteReason::AwaitingPromotion, message)
         }
-        (Some((reason, message)), None) => broken(reason, message),
-        (None, None) if feeds.is_empty() => broken(SiteReason::NoReports, "no node is reachable"),
+        (Some((reason, message)), None) => Link::fails(reason, message),
+        (None, None) if feeds.is_empty() => {
+            Link::fails(SiteReason::NoReports, "no node is reachable")
+        }
         (None, None) => {
             let message = "no source reaches a primary that accepts writes";
-            broken(SiteReason::SourceUnreachable, message)
+            Link::fails(SiteReason::SourceUnreachable, message)
         }
     }
 }

@@ -1,44 +1,29 @@
 //! The conditions `Importing` and `StorageWarning`.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use standby_api::names::{CONDITION_IMPORTING, CONDITION_STORAGE_WARNING};
 use standby_api::reasons::ConditionReason as Reason;
 
-use super::condition_builder::build_condition;
 use super::inputs::Inputs;
+use super::problem::Aspect::{Import, Storage};
+use super::problem::Problem;
 
-/// Those of the two conditions that apply.
-pub(super) fn conditions(inputs: Inputs<'_>) -> impl Iterator<Item = Condition> {
-    let holds = |kind, reason: Reason, message: &str| {
-        build_condition(inputs, kind, "True", reason.as_str(), message)
-    };
-    let importing = is_importing(inputs).then(|| {
-        let message = "an import has not finished, and commits and packs are refused until it has; \
-                       if it was interrupted, run it again, or abandon it with `kubectl standby \
-                       end-import`";
-        holds(CONDITION_IMPORTING, Reason::ImportInProgress, message)
-    });
-    let (reasons, messages): (Vec<_>, Vec<_>) = warnings(inputs).into_iter().unzip();
-    let warning = reasons
-        .first()
-        .map(|reason| holds(CONDITION_STORAGE_WARNING, *reason, &messages.join("; ")));
-    importing.into_iter().chain(warning)
-}
-
-/// An import survives a failover, so the last known state stands while no primary reports.
-pub(super) fn is_importing(inputs: Inputs<'_>) -> bool {
-    let mut previous = inputs
-        .previous
-        .into_iter()
-        .flat_map(|status| &status.conditions);
-    match inputs.observation.live_primary() {
+pub(super) fn import(inputs: Inputs<'_>) -> Option<Problem> {
+    // An import survives a failover, so the last known state stands while no primary reports.
+    let is_importing = match inputs.observation.live_primary() {
         Some(primary) => primary.storage.importing,
-        None => previous.any(|condition| condition.type_ == CONDITION_IMPORTING),
-    }
+        None => Import.condition(inputs.previous?).is_some(),
+    };
+    let message = "an import has not finished, and commits and packs are refused until it has";
+    let remedy =
+        "if it was interrupted, run it again, or abandon it with `kubectl standby end-import`";
+    is_importing.then(|| {
+        Import
+            .problem(Reason::ImportInProgress, message)
+            .with_remedy(remedy)
+    })
 }
 
 /// The warnings, the most urgent first.
-pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<(Reason, String)> {
+pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<Problem> {
     let observation = inputs.observation;
     let mut warnings = Vec::new();
     let reports = observation
@@ -53,28 +38,28 @@ pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<(Reason, String)> {
              spec.storage.size, or delete blobs and pack",
             low.join(", ")
         );
-        warnings.push((Reason::InodesLow, message));
+        warnings.push(Storage.problem(Reason::InodesLow, message));
     }
-    warnings.extend_from_slice(&inputs.plan.storage.warnings);
+    let planned = inputs.plan.storage.warnings.iter();
+    warnings.extend(planned.map(|(reason, message)| Storage.problem(*reason, message)));
     warnings.extend(observation.all_nodes().filter_map(|(name, facts)| {
         let why = facts.scrub()?.failure.as_ref()?;
-        Some((
-            Reason::ScrubFailing,
-            format!("{name} cannot verify its data: {why}"),
-        ))
+        let message = format!("{name} cannot verify its data: {why}");
+        Some(Storage.problem(Reason::ScrubFailing, message))
     }));
     let Some(primary) = observation.live_primary() else {
         return warnings;
     };
     if let Some(why) = &primary.storage.pack_failure {
-        warnings.push((Reason::PackFailed, format!("the last pack failed: {why}")));
+        let message = format!("the last pack failed: {why}");
+        warnings.push(Storage.problem(Reason::PackFailed, message));
     }
     if let seconds @ 1.. = primary.storage.tid_ahead_seconds {
         let message = format!(
             "the last transaction ID is {seconds} s ahead of the clock of {}: check the hosts' clocks",
             primary.node.name
         );
-        warnings.push((Reason::TransactionsInFuture, message));
+        warnings.push(Storage.problem(Reason::TransactionsInFuture, message));
     }
     warnings
 }

@@ -22,6 +22,8 @@ pub(crate) struct Outage {
     inherited: Micros,
     /// When the last progress was seen, and what it was.
     progress: Option<(Micros, String)>,
+    /// The start of a pod that shows no error. It delays the verdict, but does not reset the clock.
+    pub(crate) start: Option<String>,
     catching_up: BTreeMap<NodeId, CatchUp>,
     /// The hash of the spec that makes room, and the fewest pods that have lacked it.
     update: Option<(String, usize)>,
@@ -83,10 +85,22 @@ impl Outage {
         progress.map_or(self.duration(now), |(at, _)| now.since(*at))
     }
 
-    /// Describes the last progress, if it is recent.
+    /// Describes what is advancing, if anything is.
     pub(crate) fn recent_progress(&self, now: Micros) -> Option<&str> {
-        let (at, what) = self.progress.as_ref()?;
-        (now.since(*at) < Micros::from_millis(limits::OUTAGE_IDLE_MS)).then_some(what)
+        let recent = self.progress.as_ref().filter(|_| !self.is_overdue(now));
+        recent
+            .map(|(_, what)| what)
+            .or(self.start.as_ref())
+            .map(String::as_str)
+    }
+
+    /// Whether only manual intervention or the return of a node will end the outage.
+    pub(crate) fn is_stalled(&self, now: Micros) -> bool {
+        self.is_overdue(now) && self.start.is_none()
+    }
+
+    fn is_overdue(&self, now: Micros) -> bool {
+        self.idle(now) >= Micros::from_millis(limits::OUTAGE_IDLE_MS)
     }
 
     pub(crate) fn note_progress(&mut self, what: String, now: Micros) {

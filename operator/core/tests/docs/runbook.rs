@@ -58,7 +58,12 @@ fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
         | Reason::Progressing
         | Reason::ServesReads
         | Reason::ReplacingVolumes
-        | Reason::SingleZone => &[],
+        | Reason::SingleZone
+        // `reasons_of` lists those of other conditions by itself.
+        | Reason::BackupReason(_)
+        | Reason::GroupReason(_)
+        | Reason::RelayReason(_)
+        | Reason::SiteReason(_) => &[],
         Reason::Repairing | Reason::RepairBlocked | Reason::HashMismatch => &[DATA_DAMAGED],
         Reason::InternalError => &[AVAILABLE, SAFE, STALLED],
         Reason::WritesDelayed | Reason::ReplicaSlow => &[SLOW_NODES],

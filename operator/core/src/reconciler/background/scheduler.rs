@@ -8,7 +8,7 @@ use super::backup::BackupsDone;
 use super::groups::{GroupsBatch, GroupsDone};
 use super::inputs::{CachedObjects, Inputs};
 use super::routes::{RouteBatch, RouteDone};
-use crate::backup::{self, ArchiverConfig, BackupPlan, TaskAction};
+use crate::backup::{ArchiverConfig, BackupPlan, TaskAction};
 use crate::model::{BackupFacts, Event, MirrorConfig, Moment, PlannedAction};
 use crate::reconciler::Reconciler;
 use crate::reconciler::endpoint::address_families;
@@ -170,26 +170,11 @@ impl Reconciler {
         {
             outage.note_progress("the data is being restored".to_owned(), moment.now);
         }
-        let previous = self.status.clone();
-        let mut status = self.update_status(round, moment);
-        let Some(cluster) = self.spec.cluster() else {
-            return (status, BackupPlan::default());
-        };
-        let inputs = backup::Inputs {
-            cluster,
-            observation: &round.observation,
-            plan: &round.plan,
-            tracker: &self.tracker,
-            facts,
-            previous: previous.as_ref(),
-            moment,
-        };
-        let mut plan = self.backups.plan(inputs, &mut status);
+        let (status, mut plan) = self.build_status(round, Some(facts), moment);
         // Nothing is built from an invalid spec.
         if self.spec.is_partial() {
             plan.actions.clear();
         }
-        self.status = Some(status.clone());
         (status, plan)
     }
 }
