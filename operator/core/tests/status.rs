@@ -2,6 +2,7 @@
 
 mod certificates;
 mod degraded;
+mod headline;
 mod loss;
 mod messages;
 mod outage;

@@ -113,6 +113,9 @@ fn title(inputs: Inputs<'_>, problem: &Problem, unhealthy: &[&str]) -> Option<St
         (A::Services, _) => "The API server refuses a Service".into(),
         (A::Relay, _) => format!("The relay is not ready: {reason}"),
         (A::EarlierArchive, _) => "The store has backups of an earlier cluster".into(),
+        (A::Spec, Reason::ObjectRefused) => "The API server refuses an object".into(),
+        (A::Spec, _) => rollout_progress(&plan.rollout)
+            .unwrap_or_else(|| format!("Pending: {}", problem.message)),
         (A::Redundancy, _) => format!("Degraded: {reason}"),
     })
 }

@@ -26,7 +26,10 @@ pub fn after_internal_error(
         (names::CONDITION_SAFE, "False", reason),
         (names::CONDITION_STALLED, "True", reason),
     ];
-    with_conditions(resource, conditions, &message, wall)
+    let mut status = with_conditions(resource, conditions, &message, wall);
+    status.phase = Some("Waiting for user action: the operator has a bug".to_owned());
+    status.why = Some(truncate_text(&message));
+    status
 }
 
 /// The status of a new cluster that does not start on the retained PVCs.

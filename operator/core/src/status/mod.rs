@@ -6,6 +6,7 @@
 //! ([`Tracker::restore_from_status`]).
 
 mod conditions;
+mod drift;
 mod failovers;
 pub(crate) mod fields;
 mod groups;
@@ -159,5 +160,6 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     problems.list.extend(storage::warnings(inputs));
     problems.list.extend(scrubs::damage(inputs));
     problems.list.extend(nodes::slow(inputs));
+    problems.list.extend(drift::differences(inputs));
     problems
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use standby_api::reasons::ConditionReason as Reason;
 
-/// What a problem has an impact on, the most urgent first. Each has its own condition.
+/// What a problem has an impact on, the most urgent first. All but `Spec` have a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Aspect {
     Writes,
@@ -28,6 +28,8 @@ pub(crate) enum Aspect {
     Services,
     Relay,
     EarlierArchive,
+    /// The cluster is not yet what its spec asks for. Only the headline reports that.
+    Spec,
     /// This is last because `Readiness` repeats it, unless the spec allows no more.
     Redundancy,
 }
@@ -37,7 +39,7 @@ pub(crate) struct Problem {
     pub reason: Reason,
     pub impact: Aspect,
     pub message: String,
-    /// What the administrator can do, unless the message says that.
+    /// What would end the problem, unless the message says that.
     pub remedy: Option<String>,
 }
 
