@@ -164,7 +164,7 @@ string_enum! {
         PackFailed = "PackFailed",
         /// `StorageWarning`: the last transaction ID is ahead of the primary's clock.
         TransactionsInFuture = "TransactionsInFuture",
-        /// `StorageWarning`: a volume is filling up, and `storage.maxSize` cannot expand it.
+        /// `StorageWarning`: a volume cannot reach `storage.size` or grow as it fills, or its expansion is overdue.
         CannotExpand = "CannotGrow",
         /// `StorageWarning`: the volumes cannot move to the storage class in the spec, or off an
         /// expiring host. The latter also sets `Stalled`.

@@ -42,18 +42,49 @@ impl Planner<'_> {
                 self.plan.act(Action::ExpandPvc { node, bytes }, why);
             }
             Some(false) if !is_shared => {
-                let message = format!(
-                    "the volume of {name} stays at {current} bytes: its storage class does not \
-                     allow expansion (allowVolumeExpansion); with at least three nodes, delete \
-                     its PVC, and once the other nodes are in sync the operator recreates its \
-                     pod with a volume of {bytes} bytes and resyncs it"
-                );
-                self.plan.emit(EventReason::CannotExpand, message);
+                let class = pvc
+                    .class
+                    .as_ref()
+                    .map_or_default(|class| format!(" {class}"));
+                self.warn_cannot_expand(format!(
+                    "the volume of {name} stays at {current} bytes: its storage class{class} does \
+                     not allow expansion (allowVolumeExpansion); change storage.size back, or \
+                     with at least three nodes, delete its PVC, and once the other nodes are in \
+                     sync the operator recreates its pod with a volume of {bytes} bytes and \
+                     resyncs it"
+                ));
             }
-            // There is nothing to do if the volume is large enough, if it shares a file system so
-            // that a new one would get no more space, or if the storage class has not been read yet.
+            None if !is_shared => self.watch_expansion(name, pvc),
+            // A volume that shares a file system would get no more space, expanded or new.
             Some(false) | None => {}
         }
+    }
+
+    /// Warns of a request that the storage driver has left unanswered, however empty the volume is.
+    fn watch_expansion(&mut self, name: &str, pvc: &PvcFacts) {
+        let facts = self.ctx.observation.any_node(name);
+        let created_at = facts.and_then(|facts| facts.pod.as_ref()?.created_at);
+        // The rolling update remounts such a volume.
+        let awaits_remount = pvc.resize_pending_since > created_at;
+        if (1..pvc.requested_bytes).contains(&pvc.capacity_bytes)
+            && !awaits_remount
+            && let Some(since) = self.ctx.tracker.volume_sizes.unchanged_since(name)
+            && self.wait_since(since, limits::FILE_SYSTEM_RESIZE_MS)
+        {
+            let class = pvc.class.as_ref();
+            let class = class.map_or_default(|class| format!(" in storage class {class}"));
+            self.warn_cannot_expand(format!(
+                "the expansion of the volume of {name}{class} is overdue: see `kubectl describe pvc \
+                 {name}`; if the driver expands only unused volumes, hibernate the cluster until \
+                 it has; if the size is not available, lower storage.size and the PVC's request"
+            ));
+        }
+    }
+
+    fn warn_cannot_expand(&mut self, message: String) {
+        self.plan.emit(EventReason::CannotExpand, &message);
+        let warnings = &mut self.plan.storage.warnings;
+        warnings.push((ConditionReason::CannotExpand, message));
     }
 
     /// Steps are large and never overlap, because providers limit how often a volume is resized.
@@ -99,10 +130,7 @@ impl Planner<'_> {
             let bytes = grown.unwrap_or(max).min(max);
             return self.plan.act(Action::ExpandPvc { node, bytes }, why);
         };
-        let message = format!("{why}, and {obstacle}");
-        self.plan.emit(EventReason::CannotExpand, &message);
-        let warnings = &mut self.plan.storage.warnings;
-        warnings.push((ConditionReason::CannotExpand, message));
+        self.warn_cannot_expand(format!("{why}, and {obstacle}"));
     }
 }
 

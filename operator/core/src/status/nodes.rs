@@ -10,7 +10,9 @@ use super::problem::{Aspect, Problem};
 use crate::health::compatibility::Mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
-use crate::model::{LinkState, NodeFacts, NodeRole, PvcFacts, Shortage, Stream, role_in};
+use crate::model::{
+    DesiredResources, LinkState, NodeFacts, NodeRole, PodFacts, PvcFacts, Shortage, Stream, role_in,
+};
 use crate::rules::damage;
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<NodeStatus> {
@@ -127,10 +129,12 @@ pub(super) fn check_health(
                     pod.container.exit_reason
                 )
             }
-            _ if !pod.waiting_reason.is_empty() => pod.waiting_reason.clone(),
-            _ if pod.host.is_none() && facts.pvc.iter().any(PvcFacts::is_pending) => {
-                "its PVC waits for a volume of its storage class".into()
+            _ if pod.host.is_none()
+                && let Some(pvc) = facts.pvc.as_ref().filter(|pvc| pvc.is_pending()) =>
+            {
+                describe_pending_pvc(observation.cluster.desired_for(name), pvc, pod)
             }
+            _ if !pod.waiting_reason.is_empty() => pod.waiting_reason.clone(),
             Stream::Lost(loss) => loss.to_string().lines().next().unwrap_or("lost").to_owned(),
             Stream::None | Stream::Alive => "it has not reported yet".into(),
         });
@@ -184,4 +188,23 @@ pub(super) fn check_health(
         },
     };
     Err(problem.into())
+}
+
+/// The scheduler never names the storage class. Most classes provide a volume only once the pod has a
+/// host, so any other complaint of the scheduler is the cause.
+fn describe_pending_pvc(desired: &DesiredResources, pvc: &PvcFacts, pod: &PodFacts) -> String {
+    let class = pvc
+        .class
+        .as_ref()
+        .map_or_default(|class| format!(" {class}"));
+    let waits = format!("its PVC waits for a volume of its storage class{class}");
+    if desired.storage_class_exists == Some(false) && pvc.class == desired.storage_class {
+        format!("{waits}, which does not exist: create it, or correct storage.storageClassName")
+    } else if pod.waiting_reason.is_empty() {
+        waits
+    } else if pod.waiting_reason.contains("unbound immediate") {
+        format!("{waits} ({})", pod.waiting_reason)
+    } else {
+        pod.waiting_reason.clone()
+    }
 }

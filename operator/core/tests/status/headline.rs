@@ -2,8 +2,11 @@
 
 use serde_json::json;
 use standby_operator_core::status::after_internal_error;
+use standby_operator_core::tracker::Tracker;
 
+use super::{conditions, moment, status_of};
 use crate::simulation::Sim;
+use crate::support::{ObservationExt, healthy_view, observed};
 
 const HEALTHY: &str = "Cluster in healthy state";
 
@@ -50,4 +53,75 @@ fn a_bug_in_the_operator_replaces_the_headline() {
     let sim = Sim::new(3);
     let status = after_internal_error(&sim.resource, "a panic", sim.operator.moment().wall);
     assert!(status.phase.unwrap().contains("the operator has a bug"));
+}
+
+fn in_class(class: &str) -> Sim {
+    let spec = json!({"storage": {"size": "1Gi", "storageClassName": class}});
+    Sim::with_spec(&spec, 5)
+}
+
+#[test]
+fn a_class_that_cannot_expand_is_named_with_the_remedy() {
+    let mut sim = in_class("fixed");
+    sim.allows_expansion = false;
+    sim.settle();
+    sim.patch(&json!({"storage": {"size": "2Gi"}}));
+    sim.settle();
+    assert_eq!(headline(&sim), "The database needs attention: CannotGrow");
+    for part in ["storage class fixed", "change storage.size back"] {
+        assert!(why(&sim).contains(part), "{}", why(&sim));
+    }
+    sim.patch(&json!({"storage": {"size": "1Gi"}}));
+    sim.settle();
+    assert_eq!(headline(&sim), HEALTHY);
+}
+
+#[test]
+fn an_overdue_expansion_is_named_with_the_remedy() {
+    let mut observation = observed(Some(healthy_view()));
+    observation.cluster.desired.storage_bytes = 2 << 30;
+    for serial in 1..=3 {
+        observation.report_of(serial).disk_total_bytes = 1 << 30;
+        let pvc = observation.pvc_of(serial);
+        (pvc.requested_bytes, pvc.capacity_bytes) = (2 << 30, 1 << 30);
+        (pvc.class, pvc.expandable) = (Some("offline".into()), Some(true));
+    }
+    let tracker = &mut Tracker::default();
+    let early = status_of(&observation, tracker, None, moment(1));
+    let pending = "Pending: expand the volume of db-1 to storage.size";
+    assert_eq!(early.phase.unwrap(), pending);
+
+    let late = status_of(&observation, tracker, None, moment(301));
+    assert_eq!(conditions(&late)[5..], ["StorageWarning=True CannotGrow"]);
+    let why = late.why.unwrap();
+    for part in [
+        "storage class offline is overdue",
+        "hibernate",
+        "lower storage.size",
+    ] {
+        assert!(why.contains(part), "{why}");
+    }
+}
+
+#[test]
+fn a_mistyped_storage_class_is_named() {
+    let expected = "storage class missing, which does not exist";
+    let mut sim = in_class("missing");
+    sim.broken.insert("missing".into());
+    sim.settle();
+    let reason = &sim.status().nodes[0].reason;
+    assert!(reason.contains(expected), "{reason}");
+
+    // With most provisioners, the scheduler complains too.
+    let mut observation = sim.observe();
+    observation.pod_of(1).waiting_reason =
+        "pod has unbound immediate PersistentVolumeClaims".into();
+    let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+    assert!(status.nodes[0].reason.contains(expected), "{status:?}");
+
+    let mut sim = Sim::new(3);
+    sim.set_class(Some("missing"));
+    sim.settle();
+    assert!(headline(&sim).ends_with("the volumes cannot be replaced"));
+    assert!(why(&sim).contains("storage class missing"), "{}", why(&sim));
 }
