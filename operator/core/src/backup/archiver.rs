@@ -8,6 +8,7 @@ use standby_api::NodeRole;
 use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason, Phase};
 
+use super::failure::{self, ARCHIVE_STORE};
 use super::{Inputs, Pass, State};
 use crate::model::role_in;
 use crate::resources::backup::{self, Task};
@@ -41,6 +42,13 @@ impl Inputs<'_> {
             let message = format!("waiting for the cluster: {}", self.plan.why);
             State::fails(BackupReason::AwaitingFirstBackup, message)
         })
+    }
+
+    /// The failure that the archiver reports.
+    pub(super) fn archiver_failure(self) -> Option<State> {
+        let (reason, message) = self.report()?.failure.as_ref()?;
+        let store = &self.cluster.backups.archive.as_ref()?.store;
+        Some(failure::describe(reason, message, ARCHIVE_STORE, store))
     }
 
     pub(super) fn sources(self) -> Vec<(String, String)> {

@@ -92,8 +92,8 @@ fn evaluate(inputs: Inputs<'_>, archive: &Archive, backup: &BackupStatus) -> Sta
         let prerequisite = inputs.prerequisite();
         return prerequisite.unwrap_or_else(|| unavailable(inputs));
     };
-    if let Some((reason, message)) = &report.failure {
-        return State::reported(reason, message);
+    if let Some(failure) = inputs.archiver_failure() {
+        return failure;
     }
     if report.catalog.is_none() {
         let message = "the archiver has not listed the store yet";

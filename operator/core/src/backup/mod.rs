@@ -6,6 +6,7 @@
 mod archiver;
 mod catalog;
 mod cutover;
+mod failure;
 mod health;
 mod identity;
 mod lag;

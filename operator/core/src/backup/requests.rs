@@ -10,9 +10,10 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP};
 use standby_api::orders::short;
+use standby_api::reasons::BackupReason;
 use standby_api::{OrderOutcome, OrderStatus, names};
 
-use super::{Inputs, Pass};
+use super::{Inputs, Pass, State, TaskAction};
 use crate::resources::backup::Task;
 use crate::status::fields::truncate_text;
 
@@ -102,9 +103,30 @@ impl Pass<'_> {
     fn refusal(&self) -> Option<Verdict> {
         let why = match self.inputs.cluster.backups.archive {
             None => "spec.backup is not set".to_owned(),
-            Some(_) => self.inputs.suspension()?.message,
+            Some(_) => self.inputs.suspension().or_else(|| self.mistake())?.message,
         };
         Some((OrderOutcome::Refused, why))
+    }
+
+    /// A failure that no retry ends, unless the archiver is being replaced after a correction.
+    fn mistake(&self) -> Option<State> {
+        let is_deletion = |action: &TaskAction| {
+            matches!(
+                action,
+                TaskAction::Delete {
+                    task: Task::Archive,
+                    ..
+                }
+            )
+        };
+        let is_replaced =
+            self.inputs.pod(Task::Archive)?.deleting || self.plan.actions.iter().any(is_deletion);
+        let failure = self.inputs.archiver_failure().filter(|_| !is_replaced)?;
+        matches!(
+            failure.reason,
+            BackupReason::BucketNotFound | BackupReason::InvalidConfiguration
+        )
+        .then_some(failure)
     }
 
     fn base_verdict(&self, due: Timestamp) -> Verdict {
@@ -141,7 +163,7 @@ impl Pass<'_> {
     /// Why the archiver cannot work, if it cannot.
     fn obstacle(&self) -> Option<String> {
         let why = match self.inputs.report() {
-            Some(report) => &report.failure.as_ref()?.1,
+            Some(_) => &self.inputs.archiver_failure()?.message,
             None => "the archiver does not report; see the condition BackedUp",
         };
         Some(format!("waiting: {why}"))

@@ -9,6 +9,7 @@ use jiff::SignedDuration;
 use standby_api::backup::RestoreFallback;
 use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
+use super::failure::{ARCHIVE_STORE, describe};
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State, identity};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
@@ -243,7 +244,19 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
         return State::fails(Reason::SourceExceedsMemory, message);
     }
-    State::reported(&exit.reason, &exit.message)
+    let store = match bootstrap {
+        Some(from) if let Some(restore) = &from.restore => {
+            Some(("spec.bootstrap.restore.store", &restore.store))
+        }
+        Some(from) => {
+            (from.etcd_snapshot.as_ref()).map(|it| ("spec.bootstrap.etcdSnapshot.store", &it.store))
+        }
+        None => (backups.archive.as_ref()).map(|archive| (ARCHIVE_STORE, &archive.store)),
+    };
+    match store {
+        Some((path, store)) => describe(&exit.reason, &exit.message, path, store),
+        None => State::reported(&exit.reason, &exit.message),
+    }
 }
 
 /// Whether the pod's last failure still stands. It does not if the pod was interrupted, or if the

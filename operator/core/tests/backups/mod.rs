@@ -1,6 +1,7 @@
 //! Backups: their spec, their pods, and how the reconciler supervises them.
 
 mod archiving;
+mod failures;
 mod identity;
 mod mirror;
 mod on_create;
