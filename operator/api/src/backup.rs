@@ -227,6 +227,7 @@ pub struct BaseSchedule {
     /// A five-field cron expression, or a macro such as @daily.
     #[serde(default = "base_schedule_default")]
     #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: String,
     /// IANA time zone of the schedule, such as Europe/Berlin.
     #[serde(default = "time_zone_default")]
@@ -244,6 +245,7 @@ pub struct VerifySchedule {
     /// A five-field cron expression, or a macro such as @weekly.
     #[serde(default = "verify_schedule_default")]
     #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: String,
     /// IANA time zone of the schedule, such as Europe/Berlin.
     #[serde(default = "time_zone_default")]

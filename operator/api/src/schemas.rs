@@ -3,6 +3,7 @@
 //! The derived ones do not fit: `Quantity` has a 2 kB description, and an unbounded map pushes
 //! nearby CEL rules over the cost limit.
 
+use kube::core::{Message, Rule};
 use schemars::{Schema, SchemaGenerator, json_schema};
 
 /// Maximum length of a label, annotation or selector key.
@@ -13,6 +14,13 @@ const ANNOTATION_VALUE_LENGTH_MAX: usize = 4096;
 const QUANTITY_LENGTH_MAX: usize = 32;
 /// Maximum number of map entries.
 const MAP_ENTRIES_MAX: usize = 32;
+
+/// The rule for a cron expression, which has five fields or is a macro.
+pub(crate) fn cron_rule() -> Rule {
+    Rule::new("self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')").message(Message::Expression(
+        "'schedule must have five fields (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into(),
+    ))
+}
 
 /// A quantity as a string, such as `10Gi`.
 pub(crate) fn quantity_text(_: &mut SchemaGenerator) -> Schema {

@@ -77,9 +77,7 @@ pub struct ZeoPack {
     /// If unset, only clients start a pack.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
-    #[x_kube(validation = Rule::new("self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')").message(Message::Expression(
-        "'schedule must have five fields (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into()
-    )))]
+    #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: Option<String>,
     /// Days of history that a scheduled pack keeps for undo.
     #[serde(default = "keep_days_default")]

@@ -72,6 +72,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         "SYNC-STANDBY",
         "REPLICAS",
         "SAFE",
+        "BACKED-UP",
         "AGE",
     ];
     ensure(header == wanted, || format!("columns {header:?}"))

@@ -83,6 +83,12 @@ use crate::zeo::ZeoOptions;
         json_path = ".status.conditions[?(@.type==\"Safe\")].status",
         description = "Whether a failover now would lose no acknowledged write"
     ),
+    printcolumn(
+        name = "Backed-Up",
+        type_ = "string",
+        json_path = ".status.conditions[?(@.type==\"BackedUp\")].status",
+        description = "Whether writes reach the archive. Empty without spec.backup"
+    ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("self.metadata.name.size() <= 40").message(Message::Expression(
         "'metadata.name must have at most 40 characters, was \"' + self.metadata.name + '\": pod \
@@ -138,6 +144,9 @@ pub struct StandbyClusterSpec {
     /// rest are read replicas. 1 requires durability Available.
     #[serde(default = "instances_default")]
     #[schemars(range(min = 1, max = 9))]
+    #[x_kube(validation = Rule::new("self != 0").message(
+        "instances must be at least 1, was 0: to stop all nodes and keep the data, set spec.hibernated, or run `kubectl standby hibernate`"
+    ))]
     pub instances: i32,
     /// Number of standbys that confirm each write: 1 or 2. With 2, losing any two nodes at once
     /// loses no write; it needs 3 nodes, or 4 to keep writing afterwards. While only one standby is

@@ -73,6 +73,28 @@ fn a_single_instance_cannot_be_strict() {
 }
 
 #[test]
+fn scaling_to_zero_points_to_hibernation() {
+    let with =
+        |instances| cluster(&json!({ "instances": instances, "storage": { "size": "1Gi" } }));
+    assert_rejected(Some(&with(3)), &with(0), "set spec.hibernated");
+}
+
+#[test]
+fn the_schedules_of_backups_have_five_fields() {
+    for field in ["base", "verify"] {
+        let with = |schedule: &str| {
+            let store = json!({ "url": "s3://backups", "credentialsSecret": { "name": "s3" } });
+            let backup = json!({ "store": store, field: { "schedule": schedule } });
+            cluster(&json!({ "storage": { "size": "1Gi" }, "backup": backup }))
+        };
+        assert_rejected(None, &with("0 0 2 * * *"), "schedule must have five fields");
+        for valid in ["0 2 * * *", "@daily"] {
+            assert_eq!(validate(None, &with(valid)), "");
+        }
+    }
+}
+
+#[test]
 fn size_must_be_a_quantity_of_at_least_1gi() {
     for size in ["ten", "1Mi", "1023Mi", "10GB"] {
         assert_rejected(

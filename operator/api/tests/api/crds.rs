@@ -126,3 +126,14 @@ fn every_enum_explains_its_values_and_its_default() {
         }
     }
 }
+
+#[test]
+fn the_list_of_clusters_has_a_column_for_backups() {
+    let crd = &standby_api::crds::definitions()[0];
+    let columns = crd["spec"]["versions"][0]["additionalPrinterColumns"].as_array();
+    let mut columns = columns.expect("printer columns").iter();
+    let column = columns.find(|column| column["name"] == "Backed-Up");
+    let kind = standby_api::backup::CONDITION_BACKED_UP;
+    let path = format!(".status.conditions[?(@.type==\"{kind}\")].status");
+    assert_eq!(column.expect("the column")["jsonPath"], path);
+}

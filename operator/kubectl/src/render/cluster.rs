@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use standby_api::backup::CONDITION_BACKED_UP;
 use standby_api::migration::MirrorStatus;
 use standby_api::profile::Snippet;
 use standby_api::site::SiteRole;
@@ -62,6 +63,7 @@ pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
             or_none(status.synchronous_standby.as_deref()),
             or_none(status.nodes_ready.as_deref()),
             condition_status(status, names::CONDITION_SAFE),
+            condition_status(status, CONDITION_BACKED_UP),
             or_none(epoch.as_deref()),
             or_none(created.as_deref()),
         ]
@@ -75,6 +77,7 @@ pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
         "SYNC-STANDBY",
         "REPLICAS",
         "SAFE",
+        "BACKED-UP",
         "EPOCH",
         "AGE",
     ];

@@ -32,7 +32,8 @@ pub(super) fn plan(document: &PlanDocument) -> String {
         rows.push(("Note", text.into()));
     }
     let next = match (document.next.is_empty(), document.paused) {
-        (true, _) => "\nNothing to do.\n",
+        // The administrator may have something to do, which the row `Why` then names.
+        (true, _) => "\nThe operator plans no step.\n",
         (false, true) => "\nSteps if resumed:\n",
         (false, false) => "\nNext steps:\n",
     };
