@@ -40,6 +40,10 @@ spec:
       jsonPath: .status.conditions[?(@.type=="Safe")].status
       name: Safe
       type: string
+    - description: Whether writes reach the archive. Empty without spec.backup
+      jsonPath: .status.conditions[?(@.type=="BackedUp")].status
+      name: Backed-Up
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -75,6 +79,9 @@ spec:
                         maxLength: 128
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
+                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
                       timeZone:
                         default: UTC
                         description: IANA time zone of the schedule, such as Europe/Berlin.
@@ -264,6 +271,9 @@ spec:
                         maxLength: 128
                         minLength: 1
                         type: string
+                        x-kubernetes-validations:
+                        - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
+                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
                       storageClassName:
                         description: Storage class of the temporary volume. Defaults to spec.storage.storageClassName. A class with reclaimPolicy Retain keeps one volume for every verification.
                         maxLength: 253
@@ -719,7 +729,7 @@ spec:
                     - rootPasswordSecret
                     type: object
                   autoCompactionRetention:
-                    description: History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h; 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted only when the quota is nearly reached.
+                    description: History older than this is compacted, like etcd's periodic auto-compaction. From 1m to 744h; 0s leaves compaction to clients. If no auto-compaction field is set, history is compacted once the database takes 75 % of the quota.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -770,7 +780,7 @@ spec:
                     minimum: 16777216.0
                     type: integer
                   tenantQuota:
-                    description: What each user without the root role may store, with its history, such as 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
+                    description: What each tenant, an etcd user without the root role, may store with its history, such as 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
                     maxLength: 32
                     minLength: 1
                     type: string
@@ -1019,6 +1029,9 @@ spec:
                 maximum: 9.0
                 minimum: 1.0
                 type: integer
+                x-kubernetes-validations:
+                - message: 'instances must be at least 1, was 0: to stop all nodes and keep the data, set spec.hibernated, or run `kubectl standby hibernate`'
+                  rule: self != 0
               interface:
                 default: Etcd
                 description: 'The client protocol. Etcd: etcd v3. Zeo: ZEO 5, for ZODB applications. Immutable. Defaults to Etcd.'
@@ -1689,7 +1702,7 @@ spec:
                       message: loadBalancerClass and loadBalancerSourceRanges need type LoadBalancer
                       rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                   readOnly:
-                    description: The Service NAME-ro, which routes to the read replicas.
+                    description: The Service NAME-ro, which routes to the read replicas. While none is readable, it routes to the primary.
                     properties:
                       annotations:
                         additionalProperties:
@@ -1742,7 +1755,7 @@ spec:
                       rule: self.type == 'LoadBalancer' || !(has(self.loadBalancerClass) || has(self.loadBalancerSourceRanges))
                   readOnlyFromSynchronous:
                     default: false
-                    description: Includes the synchronous standby in the read-only Service. Off by default so that reads cannot slow down writes; the Service then falls back to the primary while there is no replica.
+                    description: Counts the synchronous standbys among the read replicas of the Service NAME-ro. Off by default so that reads cannot slow down writes.
                     type: boolean
                   readWrite:
                     description: The Service NAME-rw, which routes to the primary.

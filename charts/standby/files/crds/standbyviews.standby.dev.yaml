@@ -102,7 +102,7 @@ spec:
                     minimum: 1.0
                     type: integer
                   kind:
-                    description: 'acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a view object that was lost or restored from a backup (V10), or continue the history of another site.'
+                    description: 'acceptDataLoss: promote a node that may be missing acknowledged writes. recovery: recover a view object that was lost or restored from a backup, or continue the history of another site.'
                     enum:
                     - acceptDataLoss
                     - recovery
