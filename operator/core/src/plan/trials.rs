@@ -245,7 +245,9 @@ fn may_block_writes(ctx: Context<'_>, name: &str, facts: &NodeFacts) -> bool {
     if writes::obstacle(observation) == Some(Obstacle::Space)
         && has_joined(observation, name, facts)
     {
-        return view.primary.name == name && space::is_short_by_spec(observation, name);
+        // A standby that is as short as the primary would refuse writes after the handover too.
+        let is_short = |name: &str| space::is_short_by_spec(observation, name);
+        return view.needs(name) && is_short(name) && is_short(&view.primary.name);
     }
     let is_sound = |(name, facts): &(&String, &NodeFacts)| {
         runs(name)

@@ -290,3 +290,13 @@ fn a_cluster_whose_volumes_cannot_expand_is_not_called_healthy() {
 fn a_cluster_with_a_mistyped_bucket_is_not_called_healthy() {
     assert_passes(3, &[], &[(Change(MistypedBucket), 0)]);
 }
+
+#[test]
+fn a_standby_is_rolled_back_with_a_primary_that_is_full_by_its_spec() {
+    let events = [
+        (Change(TooLowQuota), 1),
+        (Fault(VolumeLost(Primary)), 1),
+        (Change(TooLittleMemory), 0),
+    ];
+    assert_passes(2, &[], &events);
+}
