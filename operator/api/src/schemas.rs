@@ -16,8 +16,11 @@ const QUANTITY_LENGTH_MAX: usize = 32;
 const MAP_ENTRIES_MAX: usize = 32;
 
 /// The rule for a cron expression, which has five fields or is a macro.
+///
+/// A stored one may stay, or the cluster's status would freeze on Kubernetes before 1.33.
 pub(crate) fn cron_rule() -> Rule {
-    Rule::new("self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')").message(Message::Expression(
+    let rule = r"self.matches('^\\s*(@[a-zA-Z]+|\\S+(\\s+\\S+){4})\\s*$') || (oldSelf.hasValue() && oldSelf.value() == self)";
+    Rule::new(rule).optional_old_self(true).message(Message::Expression(
         "'schedule must have five fields (minute hour day month weekday), such as \"0 3 * * 6\", was \"' + self + '\"'".into(),
     ))
 }

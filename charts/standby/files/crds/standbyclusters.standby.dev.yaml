@@ -81,7 +81,8 @@ spec:
                         type: string
                         x-kubernetes-validations:
                         - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
-                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
+                          optionalOldSelf: true
+                          rule: self.matches('^\\s*(@[a-zA-Z]+|\\S+(\\s+\\S+){4})\\s*$') || (oldSelf.hasValue() && oldSelf.value() == self)
                       timeZone:
                         default: UTC
                         description: IANA time zone of the schedule, such as Europe/Berlin.
@@ -273,7 +274,8 @@ spec:
                         type: string
                         x-kubernetes-validations:
                         - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
-                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
+                          optionalOldSelf: true
+                          rule: self.matches('^\\s*(@[a-zA-Z]+|\\S+(\\s+\\S+){4})\\s*$') || (oldSelf.hasValue() && oldSelf.value() == self)
                       storageClassName:
                         description: Storage class of the temporary volume. Defaults to spec.storage.storageClassName. A class with reclaimPolicy Retain keeps one volume for every verification.
                         maxLength: 253
@@ -1958,7 +1960,8 @@ spec:
                         type: string
                         x-kubernetes-validations:
                         - messageExpression: '''schedule must have five fields (minute hour day month weekday), such as "0 3 * * 6", was "'' + self + ''"'''
-                          rule: self.matches('^ *(@[a-z]+|[^ ]+( +[^ ]+){4}) *$')
+                          optionalOldSelf: true
+                          rule: self.matches('^\\s*(@[a-zA-Z]+|\\S+(\\s+\\S+){4})\\s*$') || (oldSelf.hasValue() && oldSelf.value() == self)
                     type: object
                   recovery:
                     default: Full

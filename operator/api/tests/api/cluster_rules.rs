@@ -88,7 +88,9 @@ fn the_schedules_of_backups_have_five_fields() {
             cluster(&json!({ "storage": { "size": "1Gi" }, "backup": backup }))
         };
         assert_rejected(None, &with("0 0 2 * * *"), "schedule must have five fields");
-        for valid in ["0 2 * * *", "@daily"] {
+        let stored = with("0 0 2 * * *");
+        assert_eq!(validate(Some(&stored), &stored), "");
+        for valid in ["0 2 * * *", "0\t2 * * *", "@daily", "@DAILY", "@daily\n"] {
             assert_eq!(validate(None, &with(valid)), "");
         }
     }

@@ -11,6 +11,9 @@ pub const TROUBLE_TOLERATED_MS: u64 = 30_000;
 pub const LAG_TOLERATED_MS: i64 = 60_000;
 /// Maximum number of commit indexes remembered for measuring the lag.
 pub const LAG_SAMPLES_MAX: usize = 64;
+/// How long a request waits for the archiver to notice a correction. The kubelet takes up to 90 s to
+/// mount a new Secret.
+pub const CORRECTION_MAX_MINUTES: i64 = 2;
 /// A verification fails if its container has not started within this time.
 pub const VERIFY_START_MAX_MINUTES: i64 = 15;
 /// A verification fails if it has not finished within this time.

@@ -13,6 +13,7 @@ use standby_api::orders::short;
 use standby_api::reasons::BackupReason;
 use standby_api::{OrderOutcome, OrderStatus, names};
 
+use super::limits::CORRECTION_MAX_MINUTES;
 use super::{Inputs, Pass, State, TaskAction};
 use crate::resources::backup::Task;
 use crate::status::fields::truncate_text;
@@ -89,23 +90,26 @@ impl Request {
 impl Pass<'_> {
     pub(super) fn report_requests(&mut self, requests: &Requests) {
         if let Some(request) = &requests.base {
-            let verdict = self.refusal();
-            let verdict = verdict.unwrap_or_else(|| self.base_verdict(request.due));
+            let verdict = self.unless_hopeless(request.due, self.base_verdict(request.due));
             self.record(request, verdict);
         }
         if let Some(request) = &requests.verification {
-            let verdict = self.refusal();
-            let verdict = verdict.unwrap_or_else(|| self.verification_verdict(request.due));
+            let verdict = self.unless_hopeless(request.due, self.verification_verdict(request.due));
             self.record(request, verdict);
         }
     }
 
-    fn refusal(&self) -> Option<Verdict> {
-        let why = match self.inputs.cluster.backups.archive {
-            None => "spec.backup is not set".to_owned(),
-            Some(_) => self.inputs.suspension().or_else(|| self.mistake())?.message,
-        };
-        Some((OrderOutcome::Refused, why))
+    /// Replaces `verdict` by a refusal if the request cannot be carried out.
+    fn unless_hopeless(&self, due: Timestamp, verdict: Verdict) -> Verdict {
+        if self.inputs.cluster.backups.archive.is_none() {
+            return (OrderOutcome::Refused, "spec.backup is not set".to_owned());
+        }
+        let waited = self.inputs.moment.wall.duration_since(due);
+        let is_overdue =
+            verdict.0 == OrderOutcome::Accepted && waited.as_mins() >= CORRECTION_MAX_MINUTES;
+        let mistake = self.mistake().filter(|_| is_overdue);
+        let cause = self.inputs.suspension().or(mistake);
+        cause.map_or(verdict, |cause| (OrderOutcome::Refused, cause.message))
     }
 
     /// A failure that no retry ends, unless the archiver is being replaced after a correction.

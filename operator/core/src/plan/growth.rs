@@ -29,8 +29,12 @@ impl Planner<'_> {
         let report = observation
             .any_node(name)
             .and_then(|facts| facts.report.as_ref());
-        let is_shared =
-            report.is_some_and(|report| pvc.shares_file_system(report.disk_total_bytes));
+        let shared_bytes = report
+            .map(|report| report.disk_total_bytes)
+            .filter(|total| pvc.shares_file_system(*total));
+        let is_shared = shared_bytes.is_some();
+        let class = pvc.class.as_ref();
+        let class = class.map_or_default(|class| format!(" {class}"));
         match pvc.expandable.filter(|_| current < bytes) {
             Some(true) => {
                 let size = match desired.storage_max_bytes {
@@ -42,16 +46,19 @@ impl Planner<'_> {
                 self.plan.act(Action::ExpandPvc { node, bytes }, why);
             }
             Some(false) if !is_shared => {
-                let class = pvc
-                    .class
-                    .as_ref()
-                    .map_or_default(|class| format!(" {class}"));
                 self.warn_cannot_expand(format!(
                     "the volume of {name} stays at {current} bytes: its storage class{class} does \
                      not allow expansion (allowVolumeExpansion); change storage.size back, or \
                      with at least three nodes, delete its PVC, and once the other nodes are in \
                      sync the operator recreates its pod with a volume of {bytes} bytes and \
                      resyncs it"
+                ));
+            }
+            Some(false) if shared_bytes.is_some_and(|total| total < bytes) => {
+                self.warn_cannot_expand(format!(
+                    "the volume of {name} cannot hold {bytes} bytes: its storage class{class} \
+                     gives it a directory on a smaller disk; change storage.size back, or change \
+                     storage.storageClassName"
                 ));
             }
             None if !is_shared => self.watch_expansion(name, pvc),

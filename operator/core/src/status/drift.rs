@@ -72,6 +72,9 @@ fn outdated_pods(inputs: Inputs<'_>) -> Option<Problem> {
     let mut problem = Spec.problem(Reason::RollingUpdate, format!("update {names}"));
     if let rollout::RolloutStep::Waiting { why, .. } = &inputs.plan.rollout {
         problem = problem.with_remedy(format!("waiting: {why}"));
+    } else if let Some(step) = inputs.plan.deferred.first() {
+        // The update of a replica group says there why it waits.
+        problem = problem.with_remedy(&step.why);
     }
     (!names.is_empty()).then_some(problem)
 }
@@ -89,8 +92,12 @@ fn small_volume(inputs: Inputs<'_>) -> Option<Problem> {
     observation.all_nodes().find_map(|(name, facts)| {
         let (pvc, report) = (facts.pvc.as_ref()?, facts.report.as_ref()?);
         let wanted = observation.cluster.desired_for(name).storage_bytes;
-        let is_small = (1..wanted).contains(&pvc.capacity_bytes)
-            && !pvc.shares_file_system(report.disk_total_bytes);
+        let capacity = if pvc.shares_file_system(report.disk_total_bytes) {
+            report.disk_total_bytes
+        } else {
+            pvc.capacity_bytes
+        };
+        let is_small = (1..wanted).contains(&capacity);
         let message = || format!("expand the volume of {name} to storage.size");
         is_small.then(|| Spec.problem(Reason::Progressing, message()))
     })

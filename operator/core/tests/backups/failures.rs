@@ -59,6 +59,9 @@ fn a_requested_backup_is_refused_unless_the_failure_may_pass() {
         let mut world = failing(reason, NO_BUCKET);
         world.annotate(ANNOTATION_BACKUP, "now");
         world.pass();
+        world.pass_after(100);
+        assert_eq!(world.status.orders[0].outcome, OrderOutcome::Accepted);
+        world.pass_after(25);
         let row = &world.status.orders[0];
         assert_eq!(row.outcome, outcome, "{reason}");
         assert!(row.reason.contains("NoSuchBucket") && !row.reason.contains('<'));

@@ -104,6 +104,24 @@ fn an_overdue_expansion_is_named_with_the_remedy() {
 }
 
 #[test]
+fn a_directory_on_a_shared_disk_is_small_only_if_the_disk_is() {
+    let status_with = |wanted_gib: u64| {
+        let mut observation = observed(Some(healthy_view()));
+        observation.cluster.desired.storage_bytes = wanted_gib << 30;
+        for serial in 1..=3 {
+            observation.report_of(serial).disk_total_bytes = 100 << 30;
+            let pvc = observation.pvc_of(serial);
+            (pvc.requested_bytes, pvc.capacity_bytes) = (1 << 30, 1 << 30);
+            (pvc.class, pvc.expandable) = (Some("local-path".into()), Some(false));
+        }
+        status_of(&observation, &mut Tracker::default(), None, moment(1))
+    };
+    assert_eq!(status_with(50).phase.unwrap(), HEALTHY);
+    let why = status_with(500).why.unwrap();
+    assert!(why.contains("storage class local-path"), "{why}");
+}
+
+#[test]
 fn a_mistyped_storage_class_is_named() {
     let expected = "storage class missing, which does not exist";
     let mut sim = in_class("missing");
