@@ -84,9 +84,10 @@ async fn range_beyond_the_free_memory_is_refused_and_can_be_read_in_pages() {
 
 #[tokio::test]
 async fn the_keys_of_a_lease_are_refused_beyond_the_free_memory() {
-    let fixture = limited();
+    // Under the smallest limit, the reserve holds all the keys that a lease can have.
+    let fixture = Fixture::on(Machine::within(2 * MEMORY_MIN_BYTES), None);
     fixture.grant(7, 3_600).await.unwrap();
-    for n in 0..120 {
+    for n in 0..240 {
         let key = format!("{n}{}", "k".repeat(KEY_BYTES));
         let request = PutRequest {
             lease: 7,
