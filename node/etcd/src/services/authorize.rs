@@ -14,7 +14,7 @@ use crate::state::Outcome;
 impl<R: Replication<Outcome>> Node<R> {
     /// On the primary and on the HA port, waits until every acknowledged change is applied.
     pub(super) async fn catch_up(&self) -> Result<(), EtcdError> {
-        if self.check_primary().is_err() {
+        if self.check_reaches_primary().is_err() {
             return Ok(());
         }
         self.barrier().await

@@ -61,7 +61,7 @@ impl<R: Replication<Outcome>> KvService<R> {
                 Ok(())
             };
         }
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         self.node.barrier().await?;
         self.node.check_not_mirroring()
     }
@@ -133,7 +133,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         self.node.check_leader(request.metadata())?;
         let (who, request) = Credentials::split(request);
         if !request.serializable {
-            self.node.check_primary()?;
+            self.node.check_reaches_primary()?;
         }
         validate::range(&request)?;
         counters::RANGES.inc();
@@ -146,7 +146,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         self.node.check_leader(request.metadata())?;
         let (who, request) = Credentials::split(request);
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         validate::range(&request)?;
         counters::RANGES.inc();
         if !is_key_order(&request) {
@@ -168,14 +168,14 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, mut request) = Credentials::split(request);
         validate::put(&request)?;
         // The keys of its lease are checked when it is applied.
         let rule = |access: Access<'_>| access.put(&request, &|_| None);
         let caller = self.node.authorize_write(&who, rule).await?;
         // A follower may not have applied the value that is to be kept.
-        if request.ignore_value && self.node.forwards() {
+        if request.ignore_value && self.node.may_forward() {
             self.node.barrier().await?;
         }
         ignore_value::pad_put(self.node.view(), &mut request)?;
@@ -205,7 +205,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, request) = Credentials::split(request);
         validate::delete_range(&request)?;
         let rule = |access: Access<'_>| access.delete(&request);
@@ -227,7 +227,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, mut request) = Credentials::split(request);
         let limits = self.node.limits();
         validate::txn(&request, limits.txn_ops)?;
@@ -240,7 +240,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         };
         let mut pad = || ignore_value::pad_txn(self.node.view(), &mut request, limits.bytes);
         // A follower may not have applied the values that are to be kept.
-        if pad()? > 0 && self.node.forwards() {
+        if pad()? > 0 && self.node.may_forward() {
             self.node.barrier().await?;
             pad()?;
         }
@@ -280,7 +280,7 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, CompactionRequest { revision, physical }) = Credentials::split(request);
         // Without a caller the command counts as the node's own, so auth must really be off.
         self.node.barrier().await?;

@@ -45,6 +45,20 @@ impl<R: Replication<Outcome>> Node<R> {
         self.switchover.as_ref().is_some_and(|check| check())
     }
 
+    /// Whether barriers and proposals may go to another node, so that this one's state may lag.
+    pub(in crate::services) fn may_forward(&self) -> bool {
+        self.forwards() || self.is_switching_over()
+    }
+
+    /// Like [`Self::check_primary`], for a call that needs only barriers and proposals. It may get here
+    /// after a switchover has made this node a follower, and those then reach the new primary.
+    pub(in crate::services) fn check_reaches_primary(&self) -> Result<(), EtcdError> {
+        match self.check_primary() {
+            Err(_) if self.is_switching_over() => Ok(()),
+            checked => checked,
+        }
+    }
+
     /// Proposes a command without a caller and waits for its outcome.
     pub async fn write(&self, command: Command) -> Result<Outcome, EtcdError> {
         self.write_as(command, None).await

@@ -130,6 +130,19 @@ async fn request_that_a_switchover_overtakes_reaches_the_new_primary() {
 }
 
 #[tokio::test]
+async fn request_that_is_decoded_only_after_a_switchover_reaches_the_new_primary() {
+    let mut fixture = Fixture::new();
+    fixture.node = fixture.node.with_switchover(Arc::new(|| true));
+    fixture.set_role(Role::Follower);
+
+    fixture.fail_with(ReplicationError::NotPrimary);
+    fixture.put(put("a", "1")).await.unwrap();
+    fixture.fail_with(ReplicationError::NotPrimary);
+    let read = fixture.kv().range(Request::new(range("a", ""))).await;
+    assert_eq!(read.unwrap().into_inner().count, 1);
+}
+
+#[tokio::test]
 async fn status_reports_the_leader_and_learner_state() {
     let fixture = Fixture::new();
     fixture.put(put("a", "1")).await.unwrap();
