@@ -248,9 +248,8 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
         Some(from) if let Some(restore) = &from.restore => {
             Some(("spec.bootstrap.restore.store", &restore.store))
         }
-        Some(from) => {
-            (from.etcd_snapshot.as_ref()).map(|it| ("spec.bootstrap.etcdSnapshot.store", &it.store))
-        }
+        Some(from) => (from.etcd_snapshot.as_ref())
+            .map(|snapshot| ("spec.bootstrap.etcdSnapshot.store", &snapshot.store)),
         None => (backups.archive.as_ref()).map(|archive| (ARCHIVE_STORE, &archive.store)),
     };
     match store {

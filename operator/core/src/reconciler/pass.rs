@@ -203,7 +203,10 @@ impl Reconciler {
         let now = moment.now;
         self.spec.infer_last_healthy(&mut observation);
         // The stored headline tells a new leader too that a hibernation has begun.
-        let headline = self.status.iter().find_map(|it| it.phase.as_deref());
+        let headline = self
+            .status
+            .iter()
+            .find_map(|status| status.phase.as_deref());
         let mut hibernation = [Phase::Hibernating, Phase::Hibernated].into_iter();
         let has_begun = hibernation.any(|phase| headline == Some(phase.headline()));
         self.spec.review_hibernation(&mut observation, has_begun);

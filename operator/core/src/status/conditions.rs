@@ -107,7 +107,8 @@ pub(super) fn condition(
         status: status.to_owned(),
         reason: reason.to_string(),
         message: truncate_text(message),
-        last_transition_time: unchanged.map_or(Time(wall), |it| it.last_transition_time.clone()),
+        last_transition_time: unchanged
+            .map_or(Time(wall), |previous| previous.last_transition_time.clone()),
         observed_generation: generation,
     }
 }

@@ -167,7 +167,11 @@ impl Trials {
         for (name, history) in &mut self.0 {
             let was_refused = history.was_refused(observation, name);
             let ended = history.attempt.take_if(|_| was_refused);
-            failed.extend(ended.filter(|it| it.is_conclusive).map(|_| name.clone()));
+            failed.extend(
+                ended
+                    .filter(|attempt| attempt.is_conclusive)
+                    .map(|_| name.clone()),
+            );
         }
         for planned in actions {
             let Action::DeletePod {
@@ -186,7 +190,8 @@ impl Trials {
             if replacement.revision == Revision::LastHealthy {
                 // If the node still has its old pod, the current spec was never tried.
                 let facts = observation.any_node(node);
-                let was_tried = facts.is_some_and(|it| has_current_spec(observation, node, it));
+                let was_tried =
+                    facts.is_some_and(|facts| has_current_spec(observation, node, facts));
                 if let Some(attempt) = history.attempt.take() {
                     failed.extend((attempt.is_conclusive && was_tried).then(|| node.clone()));
                 }

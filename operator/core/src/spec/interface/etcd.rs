@@ -78,7 +78,8 @@ fn quota(
     storage: Option<&ValidatedStorage>,
     errors: &mut Vec<Invalid>,
 ) -> Option<u64> {
-    let fits = |bytes: &u64| *bytes > 0 && storage.is_none_or(|it| *bytes < it.size_bytes);
+    let fits =
+        |bytes: &u64| *bytes > 0 && storage.is_none_or(|storage| *bytes < storage.size_bytes);
     if let Some(given) = etcd.quota_backend_bytes {
         if etcd.quota.is_some() {
             let problem = "must set only one of quota and quotaBackendBytes";
