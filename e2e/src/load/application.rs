@@ -14,9 +14,11 @@ use tokio::process::Command;
 use crate::cluster::cgroup;
 use crate::cluster::data_plane::DataPlane;
 use crate::cluster::layout::{API_PORT, Layout};
+use crate::command::poll_until;
 use crate::database::Database;
 use crate::error::{Error, Result};
 use crate::kubernetes::pod_address;
+use crate::limits::CLUSTER_READY_TIMEOUT;
 use standby_workload::Tls;
 
 /// An address at which an application reaches an etcd cluster.
@@ -101,7 +103,14 @@ impl Application {
             );
         }
         for node in db.status().await?.nodes {
-            let address = pod_address(&db.pod(&node.name).await?)?.to_owned();
+            // A cluster is Ready before its replicas' pods have started.
+            let what = format!("the address of {}", node.name);
+            let address = poll_until(&what, CLUSTER_READY_TIMEOUT, async || {
+                let pod = db.pod(&node.name).await;
+                let address = pod.and_then(|pod| Ok(pod_address(&pod)?.to_owned()));
+                address.map_err(|error| error.to_string())
+            })
+            .await?;
             names.push((format!("{}.{}-nodes", node.name, db.name), address));
         }
         Ok(names)
