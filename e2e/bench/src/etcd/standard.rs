@@ -143,6 +143,11 @@ pub(super) const LOADS: &[(&str, &str, Generated)] = &[
         generated("--conns=100 --clients=100 lease-keepalive --total", 8_000),
     ),
     (
+        "relay-get-1",
+        "Gets, linearizable, 1 client",
+        generated("range range-key --total", 2_500),
+    ),
+    (
         "relay-get",
         "Gets, linearizable",
         generated(ONE_KEY, 10_000),
