@@ -143,6 +143,9 @@ pub const ENGINE_SEALED_MAX: usize = 4;
 /// Poll interval while waiting for memtables to be flushed.
 pub const ENGINE_FLUSH_POLL_MS: u64 = 10;
 
+/// The block cache is divided as if the host had at most this many CPUs.
+pub const ENGINE_CACHE_CPUS: usize = 2;
+
 /// The journal's writeback starts after this many bytes, so that its sync blocks writes only briefly.
 pub const ENGINE_WRITEBACK_BYTES: u64 = 1 << 20;
 

@@ -55,6 +55,8 @@
 //!   `every_difference_is_inside_a_reported_gap`.
 //! - Tables with ascending keys are not merged (`store.rs`). Needed until fjall documents that.
 //!   Tested by `hot_keyspace_prevents_merges_of_ascending_keys`.
+//! - Its block cache counts the CPUs of the thread that creates it (`cache.rs`). Needed until fjall
+//!   can limit the shards. Check `with_capacity_bytes` in lsm-tree's `cache.rs`.
 //! - It replays a change only if no table of its keyspace has a later one (`store.rs`). Released
 //!   journals depend on this for good. Tested by
 //!   `an_undo_record_takes_the_position_back_unless_a_later_record_was_flushed`.
@@ -66,6 +68,7 @@
 mod active_journal;
 mod backlog;
 mod batches;
+mod cache;
 mod failure;
 mod journals;
 mod manifests;

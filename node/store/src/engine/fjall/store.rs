@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::active_journal::ActiveJournal;
 use super::obsolete::{PinnedTables, files_of};
 use super::pacing::Pacing;
-use super::{journals, manifests};
+use super::{cache, journals, manifests};
 use crate::disk::{DiskSpace, create_directory, disk_space, sync_directory};
 use crate::engine::directory;
 use crate::engine::error::{EngineError, engine_error, io_error};
@@ -183,11 +183,10 @@ impl Store {
         let journal = ActiveJournal::recover(dir).map_err(|error| engine_error(error.into()))?;
         let pacing = Arc::new(Pacing::default());
         let filter = Arc::clone(&pacing);
-        let database = Database::builder(dir)
+        let database = cache::builder(dir, options.cache_bytes)
             .with_compaction_filter_factories(Arc::new(move |name| {
                 (name == KEYSPACE).then(|| filter.clone() as _)
             }))
-            .cache_size(options.cache_bytes)
             // Journals are deleted once their data is flushed, and both keyspaces flush together.
             .max_journaling_size(UNLIMITED_BYTES)
             .max_cached_files(Some(open_files_max()))

@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
-use fjall::{AbstractTree as _, Database, KeyspaceCreateOptions, SeqNo};
+use fjall::{AbstractTree as _, KeyspaceCreateOptions, SeqNo};
 
 use super::active_journal::{Mark, truncate};
 use super::{batches, journals};
@@ -50,7 +50,7 @@ fn flushed_in_copy(from: &Path, to: &Path, journal_bytes: u64) -> fjall::Result<
     if let Some((_, journal)) = journals::active(to)? {
         truncate(&journal, journal_bytes)?;
     }
-    let database = Database::builder(to).worker_threads(1).open()?;
+    let database = super::cache::builder(to, 0).worker_threads(1).open()?;
     let mut flushed = None;
     for name in database.list_keyspace_names() {
         let keyspace = database.keyspace(&name, KeyspaceCreateOptions::default)?;
