@@ -36,7 +36,8 @@ pub(super) struct Responses {
     /// The user who created the stream's watches.
     watcher: Option<Watcher>,
     catch_up: CatchUp,
-    ticker: Interval,
+    /// `None` until a watcher asks for progress notifications, so that an idle stream costs nothing.
+    ticker: Option<Interval>,
     /// `None` while the last responses before an orderly close are sent.
     end: Option<BoxFuture<'static, End>>,
 }
@@ -65,11 +66,6 @@ impl Responses {
                 stream.rewind();
             }
         });
-        // Add jitter, so that streams opened together do not tick together.
-        let jitter = rand::rng().random_range(Duration::ZERO..=parts.progress_interval / 10);
-        let mut ticker = tokio::time::interval(parts.progress_interval + jitter);
-        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticker.reset();
         let closing = call.streams_closing();
         let end = async move {
             tokio::select! {
@@ -85,7 +81,7 @@ impl Responses {
             who,
             watcher: None,
             catch_up: CatchUp::default(),
-            ticker,
+            ticker: None,
             end: Some(end.boxed()),
         }
     }
@@ -126,7 +122,7 @@ impl Responses {
                     }
                 },
                 read = self.catch_up.finish() => read?,
-                _ = self.ticker.tick() => self.stream.tick(),
+                Some(_) = async { Some(self.ticker.as_mut()?.tick().await) } => self.stream.tick(),
                 Some(request) = async { Some(inbound?.message().await) } => match request {
                     Ok(Some(request)) => self.handle_request(request),
                     // Half-closed: the client sends no more requests but still receives.
@@ -205,6 +201,14 @@ impl Responses {
             Err(_) => {}
         }
         self.stream.create(create);
+        if create.progress_notify && self.ticker.is_none() {
+            // Add jitter, so that streams opened together do not tick together.
+            let interval = self.parts.progress_interval;
+            let jitter = rand::rng().random_range(Duration::ZERO..=interval / 10);
+            let ticker = self.ticker.insert(tokio::time::interval(interval + jitter));
+            ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticker.reset();
+        }
     }
 
     fn handle_request(&mut self, request: WatchRequest) {
