@@ -84,7 +84,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         request: Request<LeaseGrantRequest>,
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, LeaseGrantRequest { ttl, id }) = Credentials::split(request);
         let caller = self.node.authorize_write(&who, any_user).await?;
         self.node.check_quota(QUOTA_LEASE_OVERHEAD_BYTES)?;
@@ -108,7 +108,7 @@ impl<R: Replication<Outcome>> Lease for LeaseService<R> {
         request: Request<LeaseRevokeRequest>,
     ) -> Result<Response<LeaseRevokeResponse>, Status> {
         self.node.check_leader(request.metadata())?;
-        self.node.check_primary()?;
+        self.node.check_reaches_primary()?;
         let (who, LeaseRevokeRequest { id }) = Credentials::split(request);
         let caller = self.node.authorize_write(&who, any_user).await?;
         let command = command::revoke_lease(id);

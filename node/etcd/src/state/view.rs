@@ -149,8 +149,8 @@ impl ReadView {
     }
 
     /// Returns the lease `id` with its keys.
-    #[must_use]
-    pub fn lease(&self, id: i64) -> Option<LeaseInfo> {
+    #[cfg(test)]
+    pub(crate) fn lease(&self, id: i64) -> Option<LeaseInfo> {
         self.shared.core.read().leases.get(id).cloned()
     }
 

@@ -140,6 +140,8 @@ async fn request_that_is_decoded_only_after_a_switchover_reaches_the_new_primary
     fixture.fail_with(ReplicationError::NotPrimary);
     let read = fixture.kv().range(Request::new(range("a", ""))).await;
     assert_eq!(read.unwrap().into_inner().count, 1);
+    fixture.fail_with(ReplicationError::NotPrimary);
+    assert_eq!(fixture.grant(7, 60).await.unwrap(), 60);
 }
 
 #[tokio::test]
