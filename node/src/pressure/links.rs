@@ -16,8 +16,8 @@ use crate::limits::PRESSURE_WINDOW;
 const LOSSY_ONE_IN: u64 = 50;
 /// A link is suspect if one in this many segments is lost, or arrives out of order.
 const SUSPECT_ONE_IN: u64 = 200;
-/// A lossy link stays so only while it has lost a segment in this many of the last readings. One
-/// burst would otherwise count for the whole window.
+/// This many of the last readings show when loss begins and ends. Loss slows the writers, so the
+/// traffic before it would outweigh it for the whole window, and one burst would count for as long.
 const RECENT_READINGS: usize = 3;
 
 #[derive(Debug, Default)]
@@ -73,8 +73,11 @@ impl Links {
         let report = |(peer, link): (&String, &mut Link)| {
             let sent = link.total(|segments| segments.sent);
             let lost = link.lost(PRESSURE_WINDOW);
-            let is_lossy = reaches(lost, sent, LOSSY_ONE_IN);
-            if !is_lossy || link.lost(RECENT_READINGS) > 0 {
+            let sent_recently = link.sum(RECENT_READINGS, |segments| segments.sent);
+            let lost_recently = link.lost(RECENT_READINGS);
+            let is_lossy = reaches(lost, sent, LOSSY_ONE_IN)
+                || reaches(lost_recently, sent_recently, LOSSY_ONE_IN);
+            if !is_lossy || lost_recently > 0 {
                 link.lossy.record(is_lossy, elapsed);
             }
             v1::LinkLoss {

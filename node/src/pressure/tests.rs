@@ -190,6 +190,19 @@ fn only_lasting_loss_adds_up() {
 }
 
 #[test]
+fn fast_traffic_before_the_loss_hides_it_only_briefly() {
+    let mut links = Links::default();
+    let fast = Segments {
+        sent: 5_000,
+        ..Segments::default()
+    };
+    for _ in 0..PRESSURE_WINDOW {
+        links.record(vec![("db-1".into(), fast)], SECOND);
+    }
+    assert_eq!(lossy_seconds(&mut links, &[(5, 0); 10]), 8);
+}
+
+#[test]
 fn a_link_is_suspect_in_either_direction_until_it_is_forgotten() {
     let mut links = Links::default();
     lossy_seconds(&mut links, &[(0, 0); 3]);
