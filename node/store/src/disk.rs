@@ -223,6 +223,15 @@ pub fn disk_space(path: &Path) -> io::Result<DiskSpace> {
     })
 }
 
+/// The length of `bytes` without their trailing zeros, of which preallocated files have many MiB.
+pub(crate) fn used_len(bytes: &[u8]) -> usize {
+    let (_, blocks) = bytes.as_rchunks::<64>();
+    let zero_blocks = blocks.iter().rev().take_while(|block| **block == [0; 64]);
+    let rest = &bytes[..bytes.len() - 64 * zero_blocks.count()];
+    let last = rest.iter().rposition(|byte| *byte != 0);
+    last.map_or(0, |last| last + 1)
+}
+
 /// Drops a range's clean pages from the cache and starts writing its dirty ones, as far as the
 /// system allows. Without `len`, the range ends with the file.
 #[cfg_attr(
@@ -233,3 +242,6 @@ pub(crate) fn evict(file: &File, from: u64, len: Option<NonZeroU64>) {
     #[cfg(target_os = "linux")]
     let _ = rustix::fs::fadvise(file, from, len, rustix::fs::Advice::DontNeed);
 }
+
+#[cfg(test)]
+mod tests;

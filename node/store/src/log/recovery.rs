@@ -34,7 +34,7 @@ use super::segment::{
     segment_name, spare_name,
 };
 use super::sync_mark::SyncMark;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, used_len};
 use crate::limits::{SCAN_CHUNK_BYTES, SEGMENT_MAX_BYTES};
 
 /// A file in the log's directory that is not part of the segment chain.
@@ -456,7 +456,9 @@ impl SegmentScanner {
             bytes: 0,
         };
         let mut offset = end;
-        while offset < self.size {
+        // No frame begins in the zeros at the end of a preallocated segment.
+        let used = self.used_bytes(end)?;
+        while offset < used {
             let header_bytes = self.at(offset, FRAME_HEADER_BYTES)?;
             if peek_segment(header_bytes) != Some(context.segment) {
                 offset = offset.saturating_add(step);
@@ -475,6 +477,17 @@ impl SegmentScanner {
             tail.bytes = self.torn_bytes(context, end)?;
         }
         Ok(tail)
+    }
+
+    /// Returns where the zeros at the segment's end begin, or `from` if that is later.
+    fn used_bytes(&mut self, from: u32) -> Result<u32, LogError> {
+        let mut used = from;
+        for offset in (from..self.size).step_by(SCAN_CHUNK_BYTES) {
+            if let len @ 1.. = used_len(self.at(offset, SCAN_CHUNK_BYTES)?) {
+                used = offset + u32::try_from(len).expect("the chunk lies within the segment");
+            }
+        }
+        Ok(used)
     }
 
     /// Returns the size of the torn frame at `end`, or 0 if its header is unreadable.

@@ -82,8 +82,8 @@ fn used_bytes(journal: &Path) -> io::Result<u64> {
         let mut chunk = vec![0; usize::from(length)];
         from -= u64::from(length);
         file.read_exact_at(&mut chunk, from)?;
-        if let Some(last) = chunk.iter().rposition(|byte| *byte != 0) {
-            return Ok(from + last as u64 + 1);
+        if let used @ 1.. = crate::disk::used_len(&chunk) {
+            return Ok(from + used as u64);
         }
     }
     Ok(0)

@@ -163,7 +163,8 @@ impl Salvage<'_> {
         // Whether a broken frame follows the last valid one. It may have been durable, even if no mark
         // says so.
         let mut has_bad_frame = false;
-        while offset < segment.size {
+        let used = scan.used_bytes(FRAMES_START)?;
+        while offset < used {
             let is_frame = peek_segment(scan.at(offset, FRAME_HEADER_BYTES)?) == Some(header.id);
             let frame = is_frame.then(|| scan.frame(context, offset)).transpose()?;
             let Some(Ok(frame)) = frame else {

@@ -8,6 +8,7 @@ use bytes::Buf as _;
 use lsm_tree::{InternalValue, SeqNo, ValueType};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::disk::used_len;
 use crate::engine::damage::read_file;
 use crate::engine::fjall::active_journal::Mark;
 use crate::engine::fjall::batches::{SEQNO_END, TAG_END, TAG_ITEM, TAG_START, TRAILER};
@@ -57,8 +58,7 @@ impl Journals {
             let is_active = at + 1 == files.len();
             let is_synced = |end| mark.is_some_and(|mark| mark.is_reached(*number, end));
             let bytes = read_file(path)?;
-            let used = bytes.iter().rposition(|byte| *byte != 0);
-            let mut rest = &bytes[..used.map_or(0, |last| last + 1)];
+            let mut rest = &bytes[..used_len(&bytes)];
             while !rest.is_empty() {
                 if let Some((batch, after)) = parse_batch(rest) {
                     visit(journals.number(batch));
