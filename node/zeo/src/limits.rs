@@ -67,7 +67,7 @@ pub const MISSED_OID_BYTES: usize = 16;
 pub const ITERATOR_BYTES: usize = KIB;
 /// Open iterators of one connection. Beyond this, the oldest record iterator is closed.
 pub const ITERATORS_MAX: usize = 1024;
-/// Record bytes that an iterator reads ahead.
+/// Bytes of records or metadata that an iterator reads ahead.
 pub const ITERATOR_READ_AHEAD_BYTES: usize = 64 * KIB;
 /// Slow calls (pack, undo log) or blob downloads that one connection runs at once.
 pub const BACKGROUND_CALLS_MAX: usize = 16;

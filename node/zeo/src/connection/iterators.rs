@@ -1,14 +1,15 @@
 //! Iterators over transactions and their records.
 //!
 //! Damage raises an error. An export passes an extra argument, and then gets an item whose extra
-//! last field says what is wrong.
+//! last field says what is wrong. It also asks for an iterator of batches, which returns
+//! transactions and their records in one sequence, as many at a time as the output has room for.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use standby_interface::Limit;
 use standby_zeo_protocol::{Oid, Tid, Value, extension};
-use standby_zeo_store::{Part, Record, Records, StoreError};
+use standby_zeo_store::{Part, Record, Scan, Scanned, StoreError, Transaction};
 
 use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
@@ -20,34 +21,39 @@ use crate::limits::{
 use crate::pools::Share;
 use crate::shared::Shared;
 
-struct TransactionCursor {
-    next: Tid,
-    stop: Tid,
-    /// The transaction returned last, whose records the client may ask for.
-    current: Option<Tid>,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// It has the transaction returned last, whose records the client may ask for.
+    Transactions(Option<Tid>),
+    /// With `names_damage`, a damaged record becomes an item that describes the damage.
+    Records {
+        names_damage: bool,
+    },
+    Batches,
 }
 
-struct RecordCursor {
-    /// `None` once every record has been read.
-    unread: Option<Records>,
+struct Cursor {
+    kind: Kind,
+    /// `None` once everything has been read.
+    unread: Option<Scan>,
     ahead: VecDeque<Item>,
     /// The reservation for `ahead`.
     memory: Share,
-    /// Whether a damaged record becomes an item that describes the damage, instead of an error.
-    names_damage: bool,
 }
 
 enum Item {
-    Ready(Value),
+    Transaction(Box<Transaction>),
+    Record(Value),
     /// A record that is read again when it is sent.
     Large(Oid, Tid),
 }
 
-/// A connection's open iterators. Both kinds share one sequence of IDs.
+/// A connection's open iterators. All kinds share one sequence of IDs.
 #[derive(Default)]
 pub(super) struct Iterators {
-    transactions: BTreeMap<i64, TransactionCursor>,
-    records: BTreeMap<i64, RecordCursor>,
+    transactions: BTreeMap<i64, Cursor>,
+    /// The iterators of records and of batches.
+    records: BTreeMap<i64, Cursor>,
     next_id: i64,
     memory: Share,
 }
@@ -60,16 +66,18 @@ impl Iterators {
         seen: Tid,
         shared: &Shared,
     ) -> Outcome<Reply> {
-        let cursor = TransactionCursor {
-            next: args.optional(0, Arguments::tid)?.unwrap_or(Tid::ZERO),
-            stop: args
-                .optional(1, Arguments::tid)?
-                .unwrap_or(Tid::MAX)
-                .min(seen),
-            current: None,
-        };
+        let first = args.optional(0, Arguments::tid)?.unwrap_or(Tid::ZERO);
+        let last = args.optional(1, Arguments::tid)?.unwrap_or(Tid::MAX);
         let id = self.new_id(shared)?;
-        self.transactions.insert(id, cursor);
+        let (cursors, kind) = if args.value(2).is_true() {
+            (&mut self.records, Kind::Batches)
+        } else {
+            (&mut self.transactions, Kind::Transactions(None))
+        };
+        let scan = shared
+            .reader
+            .scan(first..=last.min(seen), kind == Kind::Batches);
+        cursors.insert(id, Cursor::new(kind, scan));
         Ok(Some(id.into()))
     }
 
@@ -80,15 +88,12 @@ impl Iterators {
             .transactions
             .get(&parent)
             .ok_or_else(|| key_error(parent))?;
-        if cursor.current != Some(tid) {
+        if cursor.kind != Kind::Transactions(Some(tid)) {
             return Err(value_error(format!("the iterator is not at transaction {tid}")).into());
         }
-        let cursor = RecordCursor {
-            unread: Some(shared.reader.records_of(tid)),
-            ahead: VecDeque::new(),
-            memory: Share::default(),
-            names_damage: args.value(2).is_true(),
-        };
+        let names_damage = args.value(2).is_true();
+        let scan = shared.reader.scan(tid..=tid, true);
+        let cursor = Cursor::new(Kind::Records { names_damage }, scan);
         let id = self.new_id(shared)?;
         self.records.insert(id, cursor);
         Ok(Some(id.into()))
@@ -125,19 +130,9 @@ impl Iterators {
 impl Connection {
     pub(super) async fn next_transaction(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let id = iterator_id(args)?;
-        let mut cursor = self
-            .iterators
-            .transactions
-            .remove(&id)
-            .ok_or_else(|| key_error(id))?;
-        let from = cursor.next;
-        let turn = self.link.turn().await?;
-        let found = self.shared.read(move |reader| {
-            let _turn = turn;
-            Ok(reader.transaction_from(from)?)
-        });
-        let found = found.await?;
-        let Some(transaction) = found.filter(|found| found.tid <= cursor.stop) else {
+        let cursor = self.iterators.transactions.remove(&id);
+        let mut cursor = self.fill(cursor.ok_or_else(|| key_error(id))?).await?;
+        let Some(Item::Transaction(transaction)) = cursor.pop() else {
             return Ok(NONE);
         };
         if let Some(damage) = &transaction.damage
@@ -145,106 +140,142 @@ impl Connection {
         {
             return Err(storage_error(damage).into());
         }
-        let metadata = &transaction.metadata;
-        // An export passes an extra argument, to get the stored pickle in either encoding.
-        let extension = if args.value(1).is_true() {
-            metadata.extension.clone().into()
-        } else {
-            Value::Dict(extension::items(&metadata.extension))
-        };
-        let mut item = vec![
-            transaction.tid.into(),
-            char::from(metadata.status).to_string().into(),
-            metadata.user.clone().into(),
-            metadata.description.clone().into(),
-            extension,
-        ];
-        item.extend(transaction.damage.clone().map(Value::from));
-        cursor.next = transaction.tid.next();
-        cursor.current = Some(transaction.tid);
+        cursor.kind = Kind::Transactions(Some(transaction.tid));
         self.iterators.transactions.insert(id, cursor);
-        Ok(Some(Value::Tuple(item)))
+        // An export passes an extra argument, to get the stored pickle in either encoding.
+        Ok(Some(transaction_item(
+            *transaction,
+            args.value(1).is_true(),
+        )))
     }
 
     pub(super) async fn next_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let id = iterator_id(args)?;
-        let mut cursor = self
-            .iterators
-            .records
-            .remove(&id)
-            .ok_or_else(|| key_error(id))?;
-        if cursor.ahead.is_empty() && cursor.unread.is_some() {
-            let turn = self.link.turn().await?;
-            let pool = &self.shared.memory.cursors;
-            let may_read_ahead = pool.try_grow(&mut cursor.memory, ITERATOR_READ_AHEAD_BYTES);
-            // Without memory to read ahead, the smallest amount yields a single record.
-            let wanted_bytes = if may_read_ahead {
-                ITERATOR_READ_AHEAD_BYTES
-            } else {
-                1
-            };
-            let read = self.shared.read(move |_| {
-                let _turn = turn;
-                cursor.read(wanted_bytes)
-            });
-            cursor = read.await?;
-        }
-        let Some(item) = cursor.ahead.pop_front() else {
-            return Ok(NONE);
+        let cursor = self.iterators.records.remove(&id);
+        let mut cursor = self.fill(cursor.ok_or_else(|| key_error(id))?).await?;
+        let is_batch = cursor.kind == Kind::Batches;
+        let reply = match cursor.pop() {
+            None => return Ok(NONE),
+            Some(Item::Large(oid, tid)) => {
+                let reader = self.shared.reader.clone();
+                self.link.reply_with(args.id(), move |meter| {
+                    meter.add_record(&reader, oid, tid)?;
+                    let packed = || storage_error(format!("{tid} was packed during the iteration"));
+                    let item = record_item(reader.record(oid, tid)?.ok_or_else(packed)?);
+                    Ok(if is_batch {
+                        Value::List(vec![item])
+                    } else {
+                        item
+                    })
+                });
+                None
+            }
+            Some(Item::Record(item)) if !is_batch => Some(item),
+            Some(first) => Some(cursor.batch(first)),
         };
-        if cursor.ahead.is_empty() {
-            cursor.ahead = VecDeque::new();
-            cursor.memory = Share::default();
-        }
         self.iterators.records.insert(id, cursor);
-        let (oid, tid) = match item {
-            Item::Ready(item) => return Ok(Some(item)),
-            Item::Large(oid, tid) => (oid, tid),
+        Ok(reply)
+    }
+
+    /// Reads the next items, unless some are left.
+    async fn fill(&mut self, mut cursor: Cursor) -> Outcome<Cursor> {
+        if !cursor.ahead.is_empty() || cursor.unread.is_none() {
+            return Ok(cursor);
+        }
+        let turn = self.link.turn().await?;
+        let pool = &self.shared.memory.cursors;
+        // The smallest amount yields a single item.
+        let wanted_bytes = match cursor.kind {
+            Kind::Batches => self.link.output.room(),
+            // Many iterators are used for one transaction only, and are then abandoned.
+            Kind::Transactions(None) => 1,
+            _ if pool.try_grow(&mut cursor.memory, ITERATOR_READ_AHEAD_BYTES) => {
+                ITERATOR_READ_AHEAD_BYTES
+            }
+            _ => 1,
         };
-        let reader = self.shared.reader.clone();
-        self.link.reply_with(args.id(), move |meter| {
-            meter.add_record(&reader, oid, tid)?;
-            let packed = || storage_error(format!("{tid} was packed during the iteration"));
-            let record = reader.record(oid, tid)?.ok_or_else(packed)?;
-            Ok((oid, tid, record.data, record.data_txn))
+        let read = self.shared.read(move |_| {
+            let _turn = turn;
+            cursor.read(wanted_bytes)
         });
-        Ok(None)
+        read.await
     }
 }
 
-impl RecordCursor {
-    /// Reads records until they take `wanted` bytes.
+impl Cursor {
+    fn new(kind: Kind, scan: Scan) -> Self {
+        Self {
+            kind,
+            unread: Some(scan),
+            ahead: VecDeque::new(),
+            memory: Share::default(),
+        }
+    }
+
+    fn pop(&mut self) -> Option<Item> {
+        let item = self.ahead.pop_front();
+        if self.ahead.is_empty() {
+            self.ahead = VecDeque::new();
+            self.memory = Share::default();
+        }
+        item
+    }
+
+    /// Takes `first` and all that was read ahead, except for a large record, which can only be last.
+    fn batch(&mut self, first: Item) -> Value {
+        let mut batch = Vec::new();
+        for item in std::iter::once(first).chain(std::mem::take(&mut self.ahead)) {
+            match item {
+                Item::Transaction(transaction) => batch.push(transaction_item(*transaction, true)),
+                Item::Record(item) => batch.push(item),
+                Item::Large(..) => self.ahead.push_back(item),
+            }
+        }
+        Value::List(batch)
+    }
+
+    /// Reads items until they take `wanted` bytes.
     fn read(mut self, wanted: usize) -> Outcome<Self> {
         let mut bytes = 0;
         while bytes < wanted {
-            bytes += 2 * MESSAGE_OVERHEAD_BYTES;
+            let room = match self.kind {
+                Kind::Batches => UNRESERVED_BYTES.max(wanted - bytes),
+                _ => UNRESERVED_BYTES,
+            };
             let item = match self.unread.as_mut().and_then(Iterator::next) {
-                Some(Ok(record))
-                    if record.data.as_ref().map_or(0, Bytes::len) > UNRESERVED_BYTES =>
-                {
-                    self.ahead.push_back(Item::Large(record.oid, record.tid));
-                    break;
+                Some(Ok(Scanned::Transaction(_))) if matches!(self.kind, Kind::Records { .. }) => {
+                    continue;
                 }
-                Some(Ok(Record {
-                    oid,
-                    tid,
-                    data,
-                    data_txn,
-                    ..
-                })) => {
-                    bytes += data.as_ref().map_or(0, Bytes::len);
+                Some(Ok(Scanned::Transaction(transaction))) => {
+                    let metadata = &transaction.metadata;
+                    bytes +=
+                        metadata.user.len() + metadata.description.len() + metadata.extension.len();
+                    Item::Transaction(Box::new(transaction))
+                }
+                Some(Ok(Scanned::Record(mut record))) => {
+                    let size = record.data.as_ref().map_or(0, Bytes::len);
+                    if size > room {
+                        self.ahead.push_back(Item::Large(record.oid, record.tid));
+                        break;
+                    }
+                    bytes += size;
                     // A copy does not keep the read buffer alive.
-                    let data = data.as_deref().map(Bytes::copy_from_slice);
-                    vec![oid.into(), tid.into(), data.into(), data_txn.into()]
+                    record.data = record.data.as_deref().map(Bytes::copy_from_slice);
+                    Item::Record(record_item(record))
                 }
                 Some(Err(
                     error @ StoreError::Unreadable {
                         part: Part { tid, oid },
                         ..
                     },
-                )) if self.names_damage => {
+                )) if matches!(
+                    self.kind,
+                    Kind::Batches | Kind::Records { names_damage: true }
+                ) =>
+                {
                     let damage = error.to_string().into();
-                    vec![oid.into(), tid.into(), Value::None, Value::None, damage]
+                    let fields = vec![oid.into(), tid.into(), Value::None, Value::None, damage];
+                    Item::Record(Value::Tuple(fields))
                 }
                 Some(Err(error)) => return Err(error.into()),
                 None => {
@@ -252,11 +283,41 @@ impl RecordCursor {
                     break;
                 }
             };
-            self.ahead.push_back(Item::Ready(Value::Tuple(item)));
+            bytes += 2 * MESSAGE_OVERHEAD_BYTES;
+            self.ahead.push_back(item);
         }
-        self.unread.iter_mut().for_each(Records::release_buffer);
+        self.unread.iter_mut().for_each(Scan::release_buffer);
         Ok(self)
     }
+}
+
+fn transaction_item(transaction: Transaction, raw_extension: bool) -> Value {
+    let metadata = transaction.metadata;
+    let extension = if raw_extension {
+        metadata.extension.into()
+    } else {
+        Value::Dict(extension::items(&metadata.extension))
+    };
+    let mut item = vec![
+        transaction.tid.into(),
+        char::from(metadata.status).to_string().into(),
+        metadata.user.into(),
+        metadata.description.into(),
+        extension,
+    ];
+    item.extend(transaction.damage.map(Value::from));
+    Value::Tuple(item)
+}
+
+fn record_item(record: Record) -> Value {
+    let Record {
+        oid,
+        tid,
+        data,
+        data_txn,
+        ..
+    } = record;
+    Value::Tuple(vec![oid.into(), tid.into(), data.into(), data_txn.into()])
 }
 
 fn iterator_id(args: Arguments<'_>) -> Outcome<i64> {

@@ -157,7 +157,7 @@ fn search(
         until = transaction.tid.previous();
         if !transaction.undoable
             || transaction.metadata.status != b' '
-            || !extension::matches(filter, &undo_entry(&transaction))
+            || (filter.is_true() && !extension::matches(filter, &undo_entry(&transaction)))
         {
             continue;
         }

@@ -79,6 +79,7 @@ impl Connection {
         let extras = [
             ("packed", info.packed.into()),
             ("importing", self.shared.is_importing().into()),
+            ("batches", true.into()),
             ("private_blobs", has_private_blobs.into()),
         ];
         let extras = (extras.into_iter()).chain(ZEO_CALLS.map(|call| (call, true.into())));

@@ -18,6 +18,12 @@ pub const RECORD_FILE_DISK_DIVISOR: u64 = 64;
 pub const CACHE_BYTES: u64 = 32 << 20;
 /// Memory of one entry in that cache, including the hash table's overhead.
 pub const CACHE_ENTRY_BYTES: u64 = 128;
+/// The objects of the newest transactions take the cache's memory divided by this.
+pub const RECENT_CACHE_DIVISOR: u64 = 16;
+/// They take no more than this, which holds 10,000 transactions of 40 objects.
+pub const RECENT_BYTES_MAX: u64 = 4 << 20;
+/// Memory of one such transaction, without its objects.
+pub const RECENT_ENTRY_BYTES: u64 = 96;
 /// Size of sequential reads and of buffered writes.
 pub const IO_BYTES: usize = 256 << 10;
 /// Amount of a large commit that is applied in one step.

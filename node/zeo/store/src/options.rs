@@ -14,7 +14,7 @@ pub type DamageHook = Arc<dyn Fn(&StoreError) + Send + Sync>;
 /// Settings of a [`crate::ZeoState`].
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// Memory for the cache of current revisions. The engine has its own cache.
+    /// Memory for the caches of current revisions and recent changes. The engine has its own cache.
     pub cache_bytes: u64,
     /// Size of the largest record that may be read into memory.
     pub record_bytes_max: u64,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid};
 
 pub use blob::Blob;
-pub use transactions::{Records, Transaction};
+pub use transactions::{Records, Scan, Scanned, Transaction};
 
 use crate::command::StageId;
 use crate::error::Result;

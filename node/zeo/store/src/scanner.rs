@@ -77,14 +77,19 @@ impl Scanner {
         }
         match usize::try_from(ahead) {
             Ok(ahead) if ahead <= self.buffer.len() => self.buffer.advance(ahead),
-            _ => (self.buffer, self.unread.start) = (Bytes::new(), range.start),
+            _ => self.restart_at(range.start),
         }
         true
     }
 
     /// Frees what was read ahead. Only for a file without a suffix or a checksum.
     pub fn release_buffer(&mut self) {
-        (self.unread.start, self.buffer) = (self.offset(), Bytes::new());
+        self.restart_at(self.offset());
+    }
+
+    fn restart_at(&mut self, offset: u64) {
+        (self.unread.start, self.buffer) = (offset, Bytes::new());
+        self.read_bytes = FIRST_READ_BYTES;
     }
 
     /// The unverified length of the next frame, which is not read.
@@ -130,7 +135,7 @@ impl Scanner {
         }
         let unread = usize::try_from(self.unread.end - self.unread.start).unwrap_or(usize::MAX);
         let count = (wanted - held).max(self.read_bytes).min(unread);
-        self.read_bytes = IO_BYTES.min(8 * self.read_bytes);
+        self.read_bytes = IO_BYTES.min(4 * self.read_bytes);
         let mut buffer = vec![0; held + count];
         buffer[..held].copy_from_slice(&self.buffer);
         if let Some(file) = &self.file {

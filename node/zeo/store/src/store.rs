@@ -18,9 +18,12 @@ use crate::files::{FileName, FileSystem};
 use crate::frame::{FILE_HEADER, Frame, invert_checksum};
 use crate::index::{Changes, Index};
 use crate::inventory::{Inventory, open_if_exists};
-use crate::limits::{CACHE_ENTRY_BYTES, IO_BYTES, MAINTENANCE_MIN_FREE_BYTES};
+use crate::limits::{
+    CACHE_ENTRY_BYTES, IO_BYTES, MAINTENANCE_MIN_FREE_BYTES, RECENT_BYTES_MAX, RECENT_CACHE_DIVISOR,
+};
 use crate::meta::{Meta, PackPoint};
 use crate::options::StoreOptions;
+use crate::recent::Recent;
 use crate::scanner::Scanner;
 use crate::view::{Overlay, RecordFile, Shared, View};
 use crate::writer::{Unsynced, Writer};
@@ -78,13 +81,16 @@ impl Store {
                 view.set_file(id, RecordFile { handle, info });
             }
         }
-        let heads = usize::try_from(options.cache_bytes / CACHE_ENTRY_BYTES).unwrap_or(usize::MAX);
+        let recent_bytes = RECENT_BYTES_MAX.min(options.cache_bytes / RECENT_CACHE_DIVISOR);
+        let heads = (options.cache_bytes - recent_bytes) / CACHE_ENTRY_BYTES;
+        let heads = usize::try_from(heads).unwrap_or(usize::MAX);
         let shared = Arc::new(Shared {
             index,
             files,
             options,
             view: RwLock::new(view),
             heads: Cache::new(heads.max(1)),
+            recent: Mutex::new(Recent::new(recent_bytes)),
             damage,
         });
         let store = Self {
@@ -330,6 +336,7 @@ impl Store {
         view.generation = generation;
         self.shared.heads.clear();
         drop(view);
+        self.shared.recent.lock().clear();
         self.shared.index.clear()?;
         self.shared.damage.clear();
         *writer = Writer::new(&self.shared, Meta::default());

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -21,6 +21,7 @@ use crate::limits::READ_ATTEMPTS;
 use crate::meta::{Holes, Meta, PackPoint, Summary};
 use crate::options::StoreOptions;
 use crate::part::Part;
+use crate::recent::Recent;
 
 /// The store's counters and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +152,8 @@ pub(crate) struct Shared {
     pub view: RwLock<View>,
     /// The newest published revision of recently used objects. Changed under the view's lock.
     pub heads: Cache<Oid, Revision>,
+    /// Locked before the view.
+    pub recent: Mutex<Recent>,
     pub damage: Damage,
 }
 

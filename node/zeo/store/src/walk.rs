@@ -46,6 +46,8 @@ pub(crate) struct Walk {
     rest: RangeInclusive<Tid>,
     /// The first ones of `rest`.
     queue: BTreeMap<Tid, Extent>,
+    /// How many transactions the next lookup queues. It grows, because many walks end early.
+    lookup_size: usize,
     current: Option<Current>,
 }
 
@@ -55,6 +57,7 @@ impl Walk {
             shared: Arc::clone(shared),
             rest: range,
             queue: BTreeMap::new(),
+            lookup_size: 1,
             current: None,
         }
     }
@@ -91,20 +94,22 @@ impl Walk {
         }
     }
 
+    /// Frees what was read ahead, and closes the file unless records remain to be scanned.
     pub fn release_buffer(&mut self) {
-        if let Some(scanner) = self
-            .current
-            .as_mut()
-            .and_then(|current| current.scanner.as_mut())
-        {
-            scanner.release_buffer();
+        (self.queue, self.lookup_size) = (BTreeMap::new(), 1);
+        if let Some(current) = &mut self.current {
+            current.scanner.take_if(|_| current.unread.is_some());
+            current.scanner.iter_mut().for_each(Scanner::release_buffer);
         }
     }
 
     fn read_transaction(&mut self) -> Result<Option<(Framed<Header>, Extent)>> {
         for _ in 0..READ_ATTEMPTS {
             if self.queue.is_empty() {
-                self.queue = self.shared.transactions(self.rest.clone(), INDEX_BATCH)?;
+                self.queue = self
+                    .shared
+                    .transactions(self.rest.clone(), self.lookup_size)?;
+                self.lookup_size = INDEX_BATCH.min(4 * self.lookup_size);
             }
             let Some((tid, extent)) = self.queue.pop_first() else {
                 self.current = None;

@@ -6,8 +6,9 @@ use std::path::Path;
 use standby_interface::Role;
 use standby_zeo::Access;
 use standby_zeo_protocol::datafs::{Magic, Record, Transaction, Writer};
-use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::blob_path;
+use standby_zeo_transfer::history::{History, Item};
 use standby_zeo_transfer::{
     CheckOptions, Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary,
     TransferError, check, end_import,
@@ -229,6 +230,83 @@ async fn lost_and_damaged_blobs_are_named_and_the_rest_is_exported() {
             .exists()
     };
     assert_eq!([1, 2, 3].map(exported), [false, false, true]);
+}
+
+#[tokio::test]
+async fn batches_and_stock_iterators_return_the_same_history_of_small_and_large_records() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let mut expected = Vec::new();
+    // One transaction spans several batches, and some records fit into none.
+    let shapes = [(0, 0), (2_000, 300), (30, 20_000), (2, 400_000)];
+    for (count, size) in shapes.into_iter().chain([(1, 10); 600]) {
+        let data = vec![7; size];
+        let oids = (expected.len() as u64..).map(Oid).take(count);
+        let stores: Vec<_> = oids.map(|oid| (oid, Tid::ZERO, &data[..])).collect();
+        expected.push((client.commit(&stores).await.unwrap().0, None));
+        expected.extend(stores.iter().map(|(oid, ..)| (oid.0, Some(size))));
+    }
+    let last = node.reader.last_tid();
+    let mut history = History::open(&mut client, Tid::ZERO, last).await.unwrap();
+    let transactions = client.call("iterator_start", ()).await.unwrap();
+    client.commit(&[]).await.unwrap();
+
+    let mut batched = Vec::new();
+    while let Some(item) = history.next(&mut client).await.unwrap() {
+        batched.push(match item {
+            Item::Transaction(transaction) => (transaction.tid.0, None),
+            Item::Record(record) => (record.oid.0, record.data.map(|data| data.len())),
+        });
+    }
+    assert_eq!(batched, expected);
+
+    let mut single = Vec::new();
+    while let Value::Tuple(fields) = client
+        .call("iterator_next", (&transactions,))
+        .await
+        .unwrap()
+    {
+        single.push((fields[0].as_tid().unwrap().0, None));
+        let start = client.call("iterator_record_start", (&transactions, &fields[0]));
+        let records = (start.await.unwrap(),);
+        while let Value::Tuple(fields) =
+            client.call("iterator_record_next", &records).await.unwrap()
+        {
+            let size = fields[2].as_bytes().unwrap().len();
+            single.push((fields[0].as_oid().unwrap().0, Some(size)));
+        }
+    }
+    assert_eq!(single, expected);
+}
+
+#[tokio::test]
+async fn blobs_that_are_downloaded_together_keep_their_own_contents() {
+    let node = Node::start();
+    let out = tempfile::tempdir().unwrap();
+    let mut client = node.client().await;
+    let blob = record("ZODB.blob\nBlob", &[]);
+    // The chunks of the large ones alternate, and the first one is empty.
+    let content =
+        |number: u8| vec![number; usize::from(number) * if number < 9 { 90_000 } else { 1 }];
+    let id = client.begin();
+    for number in 0..200 {
+        let store = (Oid(number.into()), Tid::ZERO, &blob[..]);
+        client
+            .store_blob(id, store, &content(number)[..])
+            .await
+            .unwrap();
+    }
+    client.vote(id).await.unwrap();
+    let tid = client.finish(id).await.unwrap();
+    let summary = export(client, out.path(), false).await.unwrap();
+    assert_eq!((summary.records, summary.blobs), (200, 200));
+    for number in 0..200 {
+        let path = out
+            .path()
+            .join("Data.fs.blobs")
+            .join(blob_path(Oid(number.into()), tid));
+        assert!(fs::read(path).unwrap() == content(number), "blob {number}");
+    }
 }
 
 /// Runs `work` with a client whose first call of `method` waits until `meanwhile` is done.

@@ -112,8 +112,8 @@ pub struct Client {
     last_id: i64,
     replies: HashMap<i64, Result<Value, Exception>>,
     invalidations: VecDeque<Invalidation>,
-    /// The received chunks of the blob that is being downloaded.
-    blob_chunks: Option<Vec<Bytes>>,
+    /// The received chunks of the blobs that are being downloaded.
+    blob_chunks: Option<Vec<((Oid, Tid), Bytes)>>,
 }
 
 impl Client {
@@ -263,7 +263,12 @@ impl Client {
                 self.invalidations.push_back(invalidation);
             }
             b"receiveBlobChunk" => {
-                let chunk = parse(&args, |args| args.as_slice()?.get(2)?.as_bytes().cloned())?;
+                let chunk = parse(&args, |args| match args.as_slice()? {
+                    [oid, tid, chunk] => {
+                        Some(((oid.as_oid()?, tid.as_tid()?), chunk.as_bytes()?.clone()))
+                    }
+                    _ => None,
+                })?;
                 if let Some(chunks) = &mut self.blob_chunks {
                     chunks.push(chunk);
                 }

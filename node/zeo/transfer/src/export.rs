@@ -4,6 +4,7 @@ mod append;
 mod destination;
 mod skipped;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::PathBuf;
 
@@ -12,13 +13,13 @@ use standby_zeo_protocol::{Oid, Tid, record};
 
 use crate::error::AtPath;
 use crate::history::{Damage, History, Item};
-use crate::limits::TRANSFER_TIMEOUT;
+use crate::limits::{EXPORT_BLOBS, EXPORT_WINDOW_BYTES, TRANSFER_TIMEOUT};
 use crate::progress::Progress;
 use crate::remote::{BlobState, Remote, is_packed_beyond};
 use crate::summary::Findings;
 use crate::{Client, ClientError, Summary, TransferError};
 use append::ExistingFile;
-use destination::{Blobs, NewFile};
+use destination::{BlobFile, Blobs, NewFile};
 use skipped::Skipped;
 
 /// Where to export to.
@@ -69,6 +70,13 @@ enum Destination {
     Existing(Box<ExistingFile>),
 }
 
+/// Consecutive items, and the files for the blobs that they may have.
+#[derive(Default)]
+struct Window {
+    items: Vec<Item>,
+    files: BTreeMap<(Oid, Tid), BlobFile>,
+}
+
 /// An export whose destination is usable. Dropping it removes everything that it wrote.
 pub struct Export {
     options: ExportOptions,
@@ -115,34 +123,34 @@ impl Export {
         let mut history = History::open(client, self.summary.last.next(), last).await?;
         history.pass_over_damage();
         loop {
-            let item = history.next(client).await?;
-            for damage in history.take_damage() {
-                if !self.options.skip_damaged {
-                    return Err(TransferError::DamagedPart(damage.message));
-                }
-                self.skipped.add(damage);
+            let Window { items, files } = self.read_window(client, &remote, &mut history).await?;
+            if items.is_empty() {
+                break;
             }
-            let Some(item) = item else { break };
-            match item {
-                Item::Transaction(mut transaction) => {
-                    if self.options.strip_metadata {
-                        transaction = Transaction {
-                            tid: transaction.tid,
-                            packed: transaction.packed,
-                            ..Transaction::default()
-                        };
+            let blobs = self.download(client, &remote, files).await?;
+            for item in items {
+                match item {
+                    Item::Transaction(mut transaction) => {
+                        if self.options.strip_metadata {
+                            transaction = Transaction {
+                                tid: transaction.tid,
+                                packed: transaction.packed,
+                                ..Transaction::default()
+                            };
+                        }
+                        writer.begin(&transaction).at(&path)?;
+                        self.summary.transactions += 1;
+                        self.summary.last = transaction.tid;
                     }
-                    writer.begin(&transaction).at(&path)?;
-                    self.summary.transactions += 1;
-                    self.summary.last = transaction.tid;
-                }
-                Item::Record(record) => {
-                    if self.copy_blob(client, &remote, &record).await? {
-                        writer.record(&record).at(&path)?;
-                        self.summary.add_record(&record);
-                        self.skipped.exported(record.oid, self.summary.last);
-                        if let Destination::Existing(file) = &mut self.destination {
-                            file.note_references(&record);
+                    Item::Record(record) => {
+                        let blob = blobs.get(&(record.oid, self.summary.last));
+                        if self.accepts(client, &remote, &record, blob).await? {
+                            writer.record(&record).at(&path)?;
+                            self.summary.add_record(&record);
+                            self.skipped.exported(record.oid, self.summary.last);
+                            if let Destination::Existing(file) = &mut self.destination {
+                                file.note_references(&record);
+                            }
                         }
                     }
                 }
@@ -179,25 +187,64 @@ impl Export {
         }
     }
 
-    /// Copies a record's blob, if it has one, and returns whether the record belongs in the export.
-    async fn copy_blob(
+    /// Reads items until they have enough blobs for a round trip. There are none after the last one.
+    async fn read_window(
+        &mut self,
+        client: &mut Client,
+        remote: &Remote,
+        history: &mut History,
+    ) -> Result<Window, TransferError> {
+        let mut window = Window::default();
+        let mut tid = self.summary.last;
+        let mut bytes = 0;
+        while bytes < EXPORT_WINDOW_BYTES && window.files.len() < EXPORT_BLOBS {
+            let item = history.next(client).await?;
+            for damage in history.take_damage() {
+                if !self.options.skip_damaged {
+                    return Err(TransferError::DamagedPart(damage.message));
+                }
+                self.skipped.add(damage);
+            }
+            let Some(item) = item else { break };
+            match &item {
+                Item::Transaction(transaction) => tid = transaction.tid,
+                Item::Record(Record { oid, data, .. }) => {
+                    let data = data.as_deref().unwrap_or_default();
+                    // Only the server knows whether an encrypted record is a blob, so it is asked for each.
+                    if remote.has_blobs && (record::is_blob(data) || record::is_opaque(data)) {
+                        window.files.insert((*oid, tid), self.blobs.add(*oid, tid)?);
+                    }
+                }
+            }
+            bytes += item.size();
+            window.items.push(item);
+        }
+        Ok(window)
+    }
+
+    /// Counts a record's blob, if it has one, and returns whether the record belongs in the export.
+    async fn accepts(
         &mut self,
         client: &mut Client,
         remote: &Remote,
         record: &Record,
+        blob: Option<&BlobState>,
     ) -> Result<bool, TransferError> {
         let oid = record.oid;
         let tid = self.summary.last;
-        let data = record.data.as_deref().unwrap_or_default();
-        let required = record::is_blob(data);
-        // Only the server knows whether an encrypted record is a blob, so it is asked for each.
-        if !required && !record::is_opaque(data) {
-            return Ok(true);
-        }
-        let state = self.download(client, remote, (oid, tid)).await?;
-        match state {
-            BlobState::Present(_) => return Ok(true),
-            BlobState::Absent if !required => return Ok(true),
+        let state = match blob {
+            None if remote.has_blobs => return Ok(true),
+            state => state.unwrap_or(&BlobState::Absent),
+        };
+        match *state {
+            BlobState::Present(size) => {
+                self.summary.add_blob(size);
+                self.blob_bytes += size;
+                return Ok(true);
+            }
+            BlobState::Absent if !record.data.as_deref().is_some_and(record::is_blob) => {
+                return Ok(true);
+            }
             _ => {}
         }
         if remote.blobs(client, vec![(oid, tid)], false).await? == [BlobState::Removed] {
@@ -218,32 +265,32 @@ impl Export {
         self.missing_blobs.add(message);
         match state {
             _ if self.options.allow_missing_blobs => Ok(true),
-            BlobState::Damaged(cause) => Err(TransferError::DamagedBlob { oid, tid, cause }),
+            BlobState::Damaged(cause) => Err(TransferError::DamagedBlob {
+                oid,
+                tid,
+                cause: cause.clone(),
+            }),
             _ => Err(TransferError::MissingBlob { oid, tid }),
         }
     }
 
     async fn download(
-        &mut self,
+        &self,
         client: &mut Client,
         remote: &Remote,
-        (oid, tid): (Oid, Tid),
-    ) -> Result<BlobState, TransferError> {
-        if !remote.has_blobs {
-            return Ok(BlobState::Absent);
-        }
-        let mut file = self.blobs.add(oid, tid)?;
-        let state = match remote.download(client, (oid, tid), &mut file).await {
-            Err(ClientError::Blob(cause)) => return Err(cause).at(&file.path),
-            state => state?,
+        mut files: BTreeMap<(Oid, Tid), BlobFile>,
+    ) -> Result<BTreeMap<(Oid, Tid), BlobState>, TransferError> {
+        let states = match remote.download_all(client, &mut files).await {
+            Err(ClientError::Blob(cause)) => return Err(cause).at(&self.blobs.directory),
+            states => states?,
         };
-        if let BlobState::Present(size) = state {
-            self.summary.add_blob(size);
-            self.blob_bytes += size;
-            file.finish()?;
-        } else {
-            file.discard()?;
-        }
-        Ok(state)
+        let close = |((revision, file), state): ((_, BlobFile), _)| {
+            match state {
+                BlobState::Present(_) => file.finish()?,
+                _ => file.discard()?,
+            }
+            Ok((revision, state))
+        };
+        files.into_iter().zip(states).map(close).collect()
     }
 }

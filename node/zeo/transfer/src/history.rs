@@ -2,17 +2,19 @@
 //!
 //! ZEO's iterators return one item per call, and opening a transaction's records needs its ID. So
 //! one iterator runs a batch ahead to learn the IDs, a second follows to open the records, and
-//! records are requested speculatively, because their number is unknown.
+//! records are requested speculatively, because their number is unknown. A Standby node has an
+//! iterator of batches instead, which is read like the records of a single transaction.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use standby_core::texts::zeo::TYPE_ERROR;
+use standby_core::texts::zeo::STORAGE_ERROR;
 use standby_zeo_protocol::datafs::{Record, Transaction};
-use standby_zeo_protocol::{Oid, Tid, Value, extension};
+use standby_zeo_protocol::{Exception, Oid, Tid, Value, extension};
 
 use crate::client::{Pending, parse};
 use crate::limits::{EXPORT_BYTES, EXPORT_RECORDS, EXPORT_TRANSACTIONS};
+use crate::remote::Remote;
 use crate::{Client, ClientError, TransferError};
 
 /// A transaction, or a record of the transaction before it.
@@ -23,6 +25,19 @@ pub enum Item {
     Record(Record),
 }
 
+impl Item {
+    /// The memory that it takes.
+    pub(crate) fn size(&self) -> usize {
+        let content = match self {
+            Self::Transaction(found) => {
+                found.user.len() + found.description.len() + found.extension.len()
+            }
+            Self::Record(record) => record.data.as_ref().map_or(0, Bytes::len),
+        };
+        size_of::<Self>() + content
+    }
+}
+
 /// A record, or the metadata of a transaction, that the server cannot read.
 pub(crate) struct Damage {
     pub tid: Tid,
@@ -30,6 +45,17 @@ pub(crate) struct Damage {
     /// The server's description.
     pub message: String,
 }
+
+impl Damage {
+    /// The error that the other iterators raise for it.
+    fn to_error(&self) -> ClientError {
+        let arguments = Value::Tuple(vec![self.message.clone().into()]);
+        ClientError::Server(Exception::new(STORAGE_ERROR, arguments))
+    }
+}
+
+/// An item, the damage that takes its place, or a substitute with the damage that it stands for.
+type Parsed = (Option<Item>, Option<Damage>);
 
 /// A transaction of the current batch.
 struct Open {
@@ -47,10 +73,12 @@ pub struct History {
     follower: Value,
     /// The server can return extensions as they are stored. The stock server cannot.
     raw_extensions: bool,
+    /// Converts a reply of `iterator_record_next`.
+    parse_items: fn(&Value) -> Option<Vec<Parsed>>,
     batch: VecDeque<Open>,
     buffered_bytes: usize,
-    /// The size of the largest recent record.
-    record_bytes: usize,
+    /// The size of the largest recent reply.
+    reply_bytes: usize,
     /// What was passed over since [`History::take_damage`]; `None` if damage is an error.
     damage: Option<Vec<Damage>>,
 }
@@ -58,21 +86,29 @@ pub struct History {
 impl History {
     /// Starts at `first` and ends with `last`.
     pub async fn open(client: &mut Client, first: Tid, last: Tid) -> Result<Self, ClientError> {
-        let probe = client.call("iterator_start", (first, last)).await?;
-        let raw_extensions = match client.call("iterator_next", (&probe, true, true)).await {
-            Err(error) if error.is(TYPE_ERROR) => false,
-            result => result.map(|_| true)?,
-        };
-        client.one_way("iterator_gc", (vec![probe],));
-        Ok(Self {
-            leader: Some(client.call("iterator_start", (first, last)).await?),
-            follower: client.call("iterator_start", (first, last)).await?,
-            raw_extensions,
+        let remote = Remote::describe(client).await?;
+        let mut history = Self {
+            leader: None,
+            follower: Value::None,
+            raw_extensions: remote.is_extended(),
+            parse_items: |reply| Some(vec![parse_record(reply)?]),
             batch: VecDeque::new(),
             buffered_bytes: 0,
-            record_bytes: EXPORT_BYTES,
+            reply_bytes: EXPORT_BYTES,
             damage: None,
-        })
+        };
+        if remote.has_batches {
+            history.parse_items = parse_batch;
+            history.batch.push_back(Open {
+                items: VecDeque::new(),
+                iterator: Some(client.call("iterator_start", (first, last, true)).await?),
+                received: 0,
+            });
+        } else {
+            history.leader = Some(client.call("iterator_start", (first, last)).await?);
+            history.follower = client.call("iterator_start", (first, last)).await?;
+        }
+        Ok(history)
     }
 
     /// Omits damaged records and takes substitutes for damaged metadata, if the server can name them.
@@ -101,9 +137,7 @@ impl History {
             match self.batch.front_mut() {
                 Some(open) if !open.items.is_empty() => {
                     let item = open.items.pop_front();
-                    if let Some(Item::Record(record)) = &item {
-                        self.buffered_bytes -= size(record);
-                    }
+                    self.buffered_bytes -= item.as_ref().map_or(0, Item::size);
                     return Ok(item);
                 }
                 Some(open) if open.iterator.is_none() => _ = self.batch.pop_front(),
@@ -142,6 +176,7 @@ impl History {
             }
             let iterator = Some(client.reply(records).await?);
             let items = VecDeque::from([Item::Transaction(header)]);
+            self.buffered_bytes += items[0].size();
             self.batch.push_back(Open {
                 items,
                 iterator,
@@ -154,7 +189,7 @@ impl History {
     /// One round trip. Each transaction is asked for as many records as it has returned so far, so
     /// at most half of the requests are wasted.
     async fn fetch_records(&mut self, client: &mut Client) -> Result<(), ClientError> {
-        let allowed = |bytes: usize| (bytes / self.record_bytes.max(1)).min(EXPORT_RECORDS);
+        let allowed = |bytes: usize| (bytes / self.reply_bytes.max(1)).min(EXPORT_RECORDS);
         // The first transaction is not held back by what is buffered behind it.
         let mut budget = allowed(EXPORT_BYTES).max(2);
         let mut budget_behind = allowed(EXPORT_BYTES.saturating_sub(self.buffered_bytes));
@@ -170,24 +205,25 @@ impl History {
                 (0..count).map(|_| client.request("iterator_record_next", (&open.iterator,)));
             rounds.push((requests.collect(), open));
         }
-        self.record_bytes /= 4;
+        self.reply_bytes /= 4;
         for (requests, open) in rounds {
-            let (records, exhausted) = collect(client, requests, parse_record).await?;
+            let (replies, exhausted) = collect(client, requests, self.parse_items).await?;
             if exhausted {
                 open.iterator = None;
             }
-            open.received += records.len();
-            for record in records {
-                let record = match record {
-                    Ok(record) => record,
-                    Err(damage) => {
-                        self.damage.get_or_insert_default().push(damage);
-                        continue;
+            open.received += replies.len();
+            for reply in replies {
+                let mut bytes = 0;
+                for (item, damage) in reply {
+                    if let Some(damage) = damage {
+                        let passed = self.damage.as_mut().ok_or_else(|| damage.to_error())?;
+                        passed.push(damage);
                     }
-                };
-                self.buffered_bytes += size(&record);
-                self.record_bytes = self.record_bytes.max(size(&record));
-                open.items.push_back(Item::Record(record));
+                    bytes += item.as_ref().map_or(0, Item::size);
+                    open.items.extend(item);
+                }
+                self.buffered_bytes += bytes;
+                self.reply_bytes = self.reply_bytes.max(bytes);
             }
         }
         Ok(())
@@ -226,10 +262,6 @@ async fn collect<T>(
     Ok((items, exhausted))
 }
 
-fn size(record: &Record) -> usize {
-    size_of::<Item>() + record.data.as_ref().map_or(0, Bytes::len)
-}
-
 fn first_tid(item: &Value) -> Option<Tid> {
     item.as_slice()?.first()?.as_tid()
 }
@@ -259,9 +291,21 @@ fn parse_transaction(item: &Value) -> Option<(Transaction, Option<Damage>)> {
     Some((transaction, damage))
 }
 
-fn parse_record(item: &Value) -> Option<Result<Record, Damage>> {
+/// The second field of a record is a tid, and that of a transaction is its status.
+fn parse_batch(reply: &Value) -> Option<Vec<Parsed>> {
+    let parse_item = |item: &Value| {
+        if item.as_slice()?.get(1)?.as_tid().is_some() {
+            return parse_record(item);
+        }
+        let (transaction, damage) = parse_transaction(item)?;
+        Some((Some(Item::Transaction(transaction)), damage))
+    };
+    reply.as_slice()?.iter().map(parse_item).collect()
+}
+
+fn parse_record(item: &Value) -> Option<Parsed> {
     if let [oid, tid, _, _, message] = item.as_slice()? {
-        return parse_damage(tid, Some(oid.as_oid()?), message).map(Err);
+        return Some((None, Some(parse_damage(tid, Some(oid.as_oid()?), message)?)));
     }
     let [oid, _tid, data, data_txn] = item.as_slice()? else {
         return None;
@@ -271,9 +315,10 @@ fn parse_record(item: &Value) -> Option<Result<Record, Damage>> {
     } else {
         Some(data.as_bytes()?.clone())
     };
-    Some(Ok(Record {
+    let record = Record {
         oid: oid.as_oid()?,
         data,
         data_txn: data_txn.as_tid(),
-    }))
+    };
+    Some((Some(Item::Record(record)), None))
 }

@@ -38,11 +38,17 @@ pub(crate) const BLOB_SEARCH_ENTRIES_MAX: usize = 1_000;
 /// The transactions that an export reads at once, each with an open iterator on the server.
 pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
 
-/// The most records that an export requests in one round trip.
+/// The most records, or batches of them, that an export requests in one round trip.
 pub(crate) const EXPORT_RECORDS: usize = 512;
 
 /// The record bytes that an export aims to hold at most, judging by the sizes of recent records.
 pub(crate) const EXPORT_BYTES: usize = 16 << 20;
+
+/// The most blobs that an export downloads in one round trip, each into an open file.
+pub(crate) const EXPORT_BLOBS: usize = 128;
+
+/// The record bytes that an export holds back while it looks for more blobs to download together.
+pub(crate) const EXPORT_WINDOW_BYTES: usize = 4 << 20;
 
 /// The most damaged parts that an export lists. It counts all of them.
 pub(crate) const EXPORT_SKIPPED_LISTED_MAX: usize = 10_000;

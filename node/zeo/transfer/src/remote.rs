@@ -1,5 +1,6 @@
 //! What a server says about its database and its blobs. `runzeo` has only ZEO's own calls.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use crc32c::Crc32cWriter;
@@ -12,6 +13,7 @@ use crate::{Client, ClientError};
 
 /// A server's description of its database.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Remote {
     /// The size of the database in bytes.
     pub size: u64,
@@ -19,6 +21,8 @@ pub struct Remote {
     /// The time of the last pack; `None` if the server has only ZEO's own calls.
     pub packed: Option<Tid>,
     pub(crate) has_blobs: bool,
+    /// Whether it has iterators that return batches of transactions and records.
+    pub(crate) has_batches: bool,
     /// Whether its blobs are known to be in its own data directory, and so not in an import's source.
     pub(crate) has_private_blobs: bool,
 }
@@ -71,6 +75,7 @@ impl Remote {
             importing: info.get("importing").is_some_and(Value::is_true),
             packed: info.get("packed").and_then(Value::as_tid),
             has_blobs: names.any(|name| name == "IBlobStorage"),
+            has_batches: info.get("batches").is_some_and(Value::is_true),
             has_private_blobs: info.get("private_blobs").is_some_and(Value::is_true),
         })
     }
@@ -90,22 +95,29 @@ impl Remote {
     pub async fn download(
         &self,
         client: &mut Client,
-        (oid, tid): (Oid, Tid),
+        revision: (Oid, Tid),
         content: impl Write,
     ) -> Result<BlobState, ClientError> {
+        let mut blobs = BTreeMap::from([(revision, content)]);
+        Ok(self.download_all(client, &mut blobs).await?.remove(0))
+    }
+
+    /// Like [`Remote::download`], for several blobs in one round trip.
+    pub(crate) async fn download_all(
+        &self,
+        client: &mut Client,
+        blobs: &mut BTreeMap<(Oid, Tid), impl Write>,
+    ) -> Result<Vec<BlobState>, ClientError> {
         if !self.has_blobs {
-            return Ok(BlobState::Absent);
+            return Ok(blobs.keys().map(|_| BlobState::Absent).collect());
         }
-        let request = if self.is_extended() {
-            client.request("sendBlob", (oid, tid, true))
-        } else {
-            client.request("sendBlob", (oid, tid))
-        };
-        match client.download(request, content).await {
+        let results = client.download(blobs, self.is_extended()).await?;
+        let state = |result: Result<u64, ClientError>| match result {
             Ok(size) => Ok(BlobState::Present(size)),
             Err(error) if error.is(POS_KEY_ERROR) => Ok(BlobState::Absent),
             Err(error) => damage(error).map(BlobState::Damaged),
-        }
+        };
+        results.into_iter().map(state).collect()
     }
 
     /// The state of each revision's blob. With `read`, the server also verifies the content.

@@ -1,6 +1,7 @@
 //! Reads of whole transactions, for iterators, undo and cache verification.
 
-use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -9,6 +10,7 @@ use crate::command::Metadata;
 use crate::error::{Result, StoreError};
 use crate::frame::Record;
 use crate::walk::Walk;
+use crate::writer::Committed;
 
 /// A committed transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,23 +52,60 @@ impl Iterator for Records {
         {
             return Some(Err(error));
         }
-        let record = self.walk.next_record().transpose()?;
-        let record = record.and_then(|framed| match framed.damage {
-            Some(damage) => Err(damage),
-            None => Ok(framed.value),
-        });
-        Some(self.walk.shared.checked(record))
+        next_record(&mut self.walk).transpose()
     }
 }
 
-impl Reader {
-    /// The transaction with this ID.
-    pub fn transaction(&self, tid: Tid) -> Result<Option<Transaction>> {
-        let mut walk = Walk::new(self.shared(), tid..=tid.min(self.last_tid()));
-        let Some((header, extent)) = walk.next_transaction()? else {
+fn next_record(walk: &mut Walk) -> Result<Option<Record>> {
+    let record = walk.next_record().and_then(|framed| {
+        let intact = framed.map(|framed| framed.damage.map_or(Ok(framed.value), Err));
+        intact.transpose()
+    });
+    walk.shared.checked(record)
+}
+
+/// What a [`Scan`] returns.
+pub enum Scanned {
+    /// The next transaction.
+    Transaction(Transaction),
+    /// A record of the transaction before it.
+    Record(Record),
+}
+
+/// A range of transactions, in order. It continues after damage, like [`Records`].
+pub struct Scan {
+    walk: Walk,
+    with_records: bool,
+}
+
+impl Iterator for Scan {
+    type Item = Result<Scanned>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if let Some(record) = next_record(&mut self.walk).transpose() {
+            return Some(record.map(Scanned::Record));
+        }
+        let transaction = self.next_transaction().transpose()?;
+        Some(transaction.map(Scanned::Transaction))
+    }
+}
+
+impl Scan {
+    /// Frees what was read ahead. The next item reads it again.
+    pub fn release_buffer(&mut self) {
+        self.walk.release_buffer();
+    }
+
+    fn next_transaction(&mut self) -> Result<Option<Transaction>> {
+        let Some((header, extent)) = self.walk.next_transaction()? else {
             return Ok(None);
         };
-        let damage = header.damage.inspect(|error| self.shared().report(error));
+        if !self.with_records {
+            self.walk.skip_records();
+        }
+        let shared = &self.walk.shared;
+        let tid = header.value.tid;
+        let damage = header.damage.inspect(|error| shared.report(error));
         // Copied, so that the caller does not keep the read buffer alive.
         let Metadata {
             status,
@@ -74,7 +113,8 @@ impl Reader {
             description,
             extension,
         } = header.value.metadata;
-        let status = if tid <= self.info().packed {
+        let view = shared.view.read();
+        let status = if tid <= view.summary.pack.tid {
             b'p'
         } else {
             status
@@ -90,23 +130,28 @@ impl Reader {
             metadata,
             records: extent.records,
             size: extent.len,
-            undoable: status != b'p' && !self.in_hole(tid) && damage.is_none(),
+            undoable: status != b'p' && view.holes.containing(tid).is_none() && damage.is_none(),
             damage: damage.map(|error| error.to_string()),
         }))
     }
+}
+
+impl Reader {
+    /// Streams the committed transactions in a range, each followed by its records if `with_records`.
+    pub fn scan(&self, tids: RangeInclusive<Tid>, with_records: bool) -> Scan {
+        let (first, last) = tids.into_inner();
+        let walk = Walk::new(self.shared(), first..=last.min(self.last_tid()));
+        Scan { walk, with_records }
+    }
+
+    /// The transaction with this ID.
+    pub fn transaction(&self, tid: Tid) -> Result<Option<Transaction>> {
+        self.scan(tid..=tid, false).next_transaction()
+    }
 
     /// The least transaction from `tid` on.
-    pub fn transaction_from(&self, mut tid: Tid) -> Result<Option<Transaction>> {
-        let shared = self.shared();
-        let last = self.last_tid();
-        while let Some((found, _)) = shared.transactions(tid..=last, 1)?.pop_first() {
-            // A rewrite may drop an empty transaction in between.
-            if let Some(transaction) = self.transaction(found)? {
-                return Ok(Some(transaction));
-            }
-            tid = found.next();
-        }
-        Ok(None)
+    pub fn transaction_from(&self, tid: Tid) -> Result<Option<Transaction>> {
+        self.scan(tid..=Tid::MAX, false).next_transaction()
     }
 
     /// The greatest transaction up to `tid`.
@@ -122,11 +167,7 @@ impl Reader {
 
     /// Streams a transaction's records.
     pub fn records(&self, transaction: &Transaction) -> Records {
-        self.records_of(transaction.tid)
-    }
-
-    /// Streams the records of the transaction `tid`.
-    pub fn records_of(&self, tid: Tid) -> Records {
+        let tid = transaction.tid;
         Records {
             walk: Walk::new(self.shared(), tid..=tid),
             started: false,
@@ -147,27 +188,71 @@ impl Reader {
         if tid == as_of {
             return Ok(Some(Vec::new()));
         }
-        let found = self
-            .shared()
-            .transactions(tid..=as_of, max_transactions.saturating_add(2))?;
+        let admit = |transactions: usize, records: u64| {
+            transactions <= max_transactions && usize::try_from(records).is_ok_and(admit)
+        };
+        let known = self.shared().recent.lock().between(tid, as_of);
+        let changes = match known {
+            Some(known) => {
+                let records = known.iter().map(|oids| oids.len() as u64).sum();
+                // The start of the history is not one of its transactions.
+                (tid > Tid::ZERO && admit(known.len(), records)).then_some(known)
+            }
+            None => self.read_changes(tid, as_of, max_transactions, admit)?,
+        };
+        let changes = changes.filter(|_| tid >= self.info().packed);
+        Ok(changes.map(|changes| {
+            let mut oids = changes.concat();
+            oids.sort_unstable();
+            oids.dedup();
+            oids
+        }))
+    }
+
+    /// Reads the objects of each transaction after `tid`, and keeps them for the next client.
+    fn read_changes(
+        &self,
+        tid: Tid,
+        as_of: Tid,
+        max_transactions: usize,
+        admit: impl FnOnce(usize, u64) -> bool,
+    ) -> Result<Option<Vec<Arc<[Oid]>>>> {
+        let shared = self.shared();
+        let view = shared.view.read();
+        let (generation, is_published) = (view.generation, as_of <= view.summary.last);
+        drop(view);
+        let found = shared.transactions(tid..=as_of, max_transactions.saturating_add(2))?;
         let later = found.range(tid.next()..);
-        let records: u64 = later.clone().map(|(_, extent)| extent.records).sum();
-        if !found.contains_key(&tid)
-            || later.count() > max_transactions
-            || !usize::try_from(records).is_ok_and(admit)
-        {
+        let records = later.clone().map(|(_, extent)| extent.records).sum();
+        if !is_published || !found.contains_key(&tid) || !admit(later.count(), records) {
             return Ok(None);
         }
-        let mut walk = Walk::new(self.shared(), tid.next()..=as_of);
-        let mut oids = BTreeSet::new();
-        while walk.next_transaction()?.is_some() {
+        drop(found);
+        let mut walk = Walk::new(shared, tid.next()..=as_of);
+        let mut commits = Vec::new();
+        while let Some((header, _)) = walk.next_transaction()? {
+            let mut oids = Vec::new();
             while let Some(record) = walk.next_record().transpose() {
                 if matches!(record, Err(StoreError::TooLarge { .. })) {
                     return Ok(None);
                 }
-                oids.insert(record?.value.oid);
+                oids.push(record?.value.oid);
             }
+            let (tid, oids) = (header.value.tid, oids.into());
+            commits.push(Committed { tid, oids });
         }
-        Ok((tid >= self.info().packed).then(|| oids.into_iter().collect()))
+        let mut recent = shared.recent.lock();
+        let view = shared.view.read();
+        // A resync may have replaced the history meanwhile, or a pack removed some of the records.
+        let is_exact = view.generation == generation && tid >= view.summary.pack.tid;
+        drop(view);
+        let mut previous = tid;
+        for commit in commits.iter().filter(|_| is_exact) {
+            recent.add(previous, commit.clone());
+            previous = commit.tid;
+        }
+        Ok(Some(
+            commits.into_iter().map(|commit| commit.oids).collect(),
+        ))
     }
 }

@@ -9,6 +9,9 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::model::{Model, blob, put};
 use super::node::{Node, tiny};
+use crate::frame::{FILE_HEADER, Header};
+use crate::limits::RECENT_CACHE_DIVISOR;
+use crate::scanner::Scanner;
 use crate::{
     Command, Commit, Committed, FileName, FileSystem, Load, Metadata, Observer, StageId,
     StoreOptions,
@@ -121,6 +124,114 @@ fn changes_are_listed_only_since_a_transaction_of_this_history() {
     assert_eq!(since(tids[0], 1), None);
     assert_eq!(since(tids[0].next(), 9), None);
     assert_eq!(since(tids[2].next(), 9), None);
+}
+
+/// A node with room for the changes of about ten transactions.
+fn remembering(model: &Model) -> Node {
+    let mut node = Node::new(StoreOptions {
+        cache_bytes: 10 * 120 * RECENT_CACHE_DIVISOR,
+        ..StoreOptions::default()
+    });
+    node.replay(model).unwrap();
+    node
+}
+
+fn changed_since(node: &Node, tid: Tid, as_of: Tid) -> Option<Vec<u64>> {
+    let changed = node.reader().changed_since(tid, as_of, 100, |_| true);
+    Some(changed.unwrap()?.iter().map(|oid| oid.0).collect())
+}
+
+#[test]
+fn recent_changes_are_listed_without_reading_records_and_after_a_restart_read_once() {
+    for restarts in [false, true] {
+        let mut model = Model::default();
+        let tids = [0, 1, 2, 1].map(|oid| model.commit(&[put(oid, "x")]));
+        let mut node = remembering(&model);
+        if restarts {
+            node.state.checkpoint().unwrap();
+            node.crash(false);
+            assert_eq!(changed_since(&node, tids[0], Tid::MAX), Some(vec![1, 2]));
+        }
+        let file = node.disk.files.open(FileName::Records(0)).unwrap();
+        file.truncate(0).unwrap();
+        assert_eq!(changed_since(&node, tids[0], Tid::MAX), Some(vec![1, 2]));
+        assert_eq!(changed_since(&node, tids[0], tids[1]), Some(vec![1]));
+        assert!(
+            node.reader()
+                .load_before(Oid(1), Tid::MAX, Tid::MAX)
+                .is_err()
+        );
+        let reader = node.reader();
+        assert_eq!(
+            reader
+                .changed_since(tids[0], Tid::MAX, 2, |_| true)
+                .unwrap(),
+            None
+        );
+        assert_eq!(
+            reader
+                .changed_since(tids[0], Tid::MAX, 3, |_| false)
+                .unwrap(),
+            None
+        );
+    }
+}
+
+#[test]
+fn listed_changes_are_exact_across_evictions_a_resync_and_a_pack() {
+    let mut model = Model::default();
+    let mut tids: Vec<_> = (0..15).map(|oid| model.commit(&[put(oid, "x")])).collect();
+    let mut node = remembering(&model);
+    tids.extend((15..18).map(|oid| model.commit(&[put(oid, "x")])));
+    node.resync(&Node::with(&model), usize::MAX).unwrap();
+    tids.extend((18..20).map(|oid| model.commit(&[put(oid, "x")])));
+    node.replay(&model).unwrap();
+    for (last, as_of) in (0..).zip(&tids) {
+        for (first, tid) in (0..=last).zip(&tids) {
+            let expected = (first + 1..=last).collect();
+            assert_eq!(changed_since(&node, *tid, *as_of), Some(expected));
+        }
+    }
+    assert_eq!(changed_since(&node, tids[18].next(), Tid::MAX), None);
+    model.pack(tids[18], &[]);
+    node.replay(&model).unwrap();
+    assert_eq!(changed_since(&node, tids[17], Tid::MAX), None);
+    assert_eq!(changed_since(&node, tids[18], Tid::MAX), Some(vec![19]));
+}
+
+#[test]
+fn the_changes_of_a_replaced_history_are_forgotten() {
+    let mut lost = Model::default();
+    let tids = [0, 1, 2].map(|oid| lost.commit(&[put(oid, "x")]));
+    let mut node = remembering(&lost);
+    assert_eq!(changed_since(&node, Tid::ZERO, Tid::MAX), None);
+    let mut other = Model::default();
+    assert_eq!([0, 7, 8].map(|oid| other.commit(&[put(oid, "x")])), tids);
+    other.force_promotion(5);
+    node.resync(&Node::with(&other), usize::MAX).unwrap();
+    assert_eq!(changed_since(&node, tids[0], Tid::MAX), Some(vec![7, 8]));
+}
+
+#[test]
+fn a_scanner_reads_one_page_for_the_header_of_each_large_transaction() {
+    let mut model = Model::default();
+    let tids = [0, 1, 2].map(|oid| model.commit(&[put(oid, vec![7; 300_000])]));
+    let node = remembering(&model);
+    let file = node.disk.files.open(FileName::Records(0)).unwrap();
+    let end = file.size().unwrap();
+    let mut scanner = Scanner::new(Arc::clone(&file), 0..end).with_checksum();
+    let mut offset = FILE_HEADER.len() as u64;
+    let mut checksum = 0;
+    for tid in tids {
+        assert!(scanner.skip_to(&(offset..end)));
+        let header = Header::decode(scanner.next_frame().unwrap().unwrap());
+        assert_eq!(header.unwrap().tid, tid);
+        let mut page = [0; 4096];
+        file.read_at(&mut page, offset).unwrap();
+        checksum = crc32c::crc32c_append(checksum, &page);
+        assert_eq!(scanner.checksum(), Some(checksum));
+        offset += node.reader().transaction(tid).unwrap().unwrap().size;
+    }
 }
 
 #[test]

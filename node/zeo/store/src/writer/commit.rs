@@ -137,10 +137,15 @@ impl Writer {
         let summary = &mut self.meta.summary;
         (summary.last, summary.new_history) = (commit.tid, false);
         summary.objects = summary.objects.saturating_add(commit.new_objects);
-        Committed {
+        let committed = Committed {
             tid: commit.tid,
             oids: pending.oids.into(),
-        }
+        };
+        self.shared
+            .recent
+            .lock()
+            .add(commit.previous, committed.clone());
+        committed
     }
 }
 

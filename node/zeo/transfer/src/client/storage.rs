@@ -1,5 +1,6 @@
 //! Typed forms of the common storage calls.
 
+use std::collections::BTreeMap;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
@@ -137,37 +138,54 @@ impl Client {
         tid: Tid,
         content: impl Write,
     ) -> Result<u64, ClientError> {
-        let request = self.request("sendBlob", (oid, tid));
-        self.download(request, content).await
+        let mut blobs = BTreeMap::from([((oid, tid), content)]);
+        self.download(&mut blobs, false).await?.remove(0)
     }
 
-    /// Receives the content for the `sendBlob` that was just requested, and returns its size.
+    /// Downloads blobs in one round trip, and returns the size of each or the server's error. With
+    /// `inspect`, damage does not stop a Standby node.
     pub(crate) async fn download(
         &mut self,
-        request: Pending,
-        content: impl Write,
-    ) -> Result<u64, ClientError> {
+        blobs: &mut BTreeMap<(Oid, Tid), impl Write>,
+        inspect: bool,
+    ) -> Result<Vec<Result<u64, ClientError>>, ClientError> {
+        let request = |&(oid, tid): &(Oid, Tid)| {
+            if inspect {
+                self.request("sendBlob", (oid, tid, true))
+            } else {
+                self.request("sendBlob", (oid, tid))
+            }
+        };
+        let requests: Vec<_> = blobs.keys().map(request).collect();
         self.blob_chunks = Some(Vec::new());
-        let size = self.receive_blob(&request, content).await;
+        let sizes = self.receive_blobs(&requests, blobs).await;
         self.blob_chunks = None;
-        let size = size?;
-        self.reply(request).await.map(|_| size)
+        let mut results = Vec::new();
+        for (request, size) in requests.into_iter().zip(sizes?.into_values()) {
+            results.push(self.reply(request).await.map(|_| size));
+        }
+        Ok(results)
     }
 
-    async fn receive_blob(
+    /// The server may alternate between the chunks of several blobs.
+    async fn receive_blobs(
         &mut self,
-        request: &Pending,
-        mut content: impl Write,
-    ) -> Result<u64, ClientError> {
-        let mut size = 0;
-        while !self.has_reply(request) {
-            self.exchange().await?;
-            for chunk in self.blob_chunks.get_or_insert_default().drain(..) {
-                content.write_all(&chunk).map_err(ClientError::Blob)?;
-                size += chunk.len() as u64;
+        requests: &[Pending],
+        blobs: &mut BTreeMap<(Oid, Tid), impl Write>,
+    ) -> Result<BTreeMap<(Oid, Tid), u64>, ClientError> {
+        let mut sizes: BTreeMap<_, _> = blobs.keys().map(|revision| (*revision, 0)).collect();
+        for request in requests {
+            while !self.has_reply(request) {
+                self.exchange().await?;
+                for (revision, chunk) in self.blob_chunks.get_or_insert_default().drain(..) {
+                    if let Some(content) = blobs.get_mut(&revision) {
+                        content.write_all(&chunk).map_err(ClientError::Blob)?;
+                        *sizes.entry(revision).or_default() += chunk.len() as u64;
+                    }
+                }
             }
         }
-        Ok(size)
+        Ok(sizes)
     }
 
     /// Takes the commit lock and checks for conflicts. If either fails, the transaction is aborted.

@@ -160,7 +160,7 @@ impl Blobs {
 
 /// A blob file that is created on demand, because the server may have no such blob.
 pub(super) struct BlobFile {
-    pub path: PathBuf,
+    path: PathBuf,
     file: Option<File>,
 }
 
