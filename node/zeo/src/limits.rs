@@ -71,6 +71,8 @@ pub const ITERATORS_MAX: usize = 1024;
 pub const ITERATOR_READ_AHEAD_BYTES: usize = 64 * KIB;
 /// Slow calls (pack, undo log) or blob downloads that one connection runs at once.
 pub const BACKGROUND_CALLS_MAX: usize = 16;
+/// The most revisions of an object that are listed without a turn.
+pub const SHORT_HISTORY_MAX: usize = 32;
 /// Undo log searches and blob checks that run at once.
 pub const SCANS_MAX: usize = 8;
 /// The approximate size of a history or undo log reply.

@@ -44,8 +44,8 @@ struct Cursor {
 enum Item {
     Transaction(Box<Transaction>),
     Record(Value),
-    /// A record that is read again when it is sent.
-    Large(Oid, Tid),
+    /// A record of this size that is read again when it is sent.
+    Large(Oid, Tid, usize),
 }
 
 /// A connection's open iterators. All kinds share one sequence of IDs.
@@ -156,9 +156,9 @@ impl Connection {
         let is_batch = cursor.kind == Kind::Batches;
         let reply = match cursor.pop() {
             None => return Ok(NONE),
-            Some(Item::Large(oid, tid)) => {
+            Some(Item::Large(oid, tid, size)) => {
                 let reader = self.shared.reader.clone();
-                self.link.reply_with(args.id(), move |meter| {
+                self.link.reply_with_record(args.id(), size, move |meter| {
                     meter.add_record(&reader, oid, tid)?;
                     let packed = || storage_error(format!("{tid} was packed during the iteration"));
                     let item = record_item(reader.record(oid, tid)?.ok_or_else(packed)?);
@@ -255,7 +255,8 @@ impl Cursor {
                 Some(Ok(Scanned::Record(mut record))) => {
                     let size = record.data.as_ref().map_or(0, Bytes::len);
                     if size > room {
-                        self.ahead.push_back(Item::Large(record.oid, record.tid));
+                        self.ahead
+                            .push_back(Item::Large(record.oid, record.tid, size));
                         break;
                     }
                     bytes += size;

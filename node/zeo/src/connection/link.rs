@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::Outcome;
-use super::output::{Meter, Metered, Output, Sink, Stopped};
+use super::output::{Build, Meter, Metered, Output, Sink, Stopped};
 use crate::errors::Failure;
 use crate::limits::{MESSAGE_OVERHEAD_BYTES, SUSPENSION_MAX, UNRESERVED_BYTES};
 use crate::pools::{Pools, Share};
@@ -238,9 +238,19 @@ impl Link {
         id: &Value,
         read: impl Fn(&mut Meter) -> Metered<T> + Send + Sync + 'static,
     ) {
+        self.reply_with_record(id, 0, read);
+    }
+
+    /// Like [`Link::reply_with`], for a record that probably has `expected_bytes`.
+    pub(super) fn reply_with_record<T: Encode>(
+        &mut self,
+        id: &Value,
+        expected_bytes: usize,
+        read: impl Fn(&mut Meter) -> Metered<T> + Send + Sync + 'static,
+    ) {
         let id = id.clone();
         let encoding = self.encoding;
-        self.output.defer(Arc::new(move |meter, out| {
+        let build: Build = Arc::new(move |meter, out| {
             match read(meter) {
                 Ok(result) => {
                     out.reserve(meter.encoded_bytes());
@@ -252,7 +262,8 @@ impl Link {
                 Err(stopped) => return Err(stopped),
             }
             Ok(())
-        }));
+        });
+        self.output.defer(build, expected_bytes);
     }
 
     pub(super) fn invalidate(&mut self, commit: Committed) {

@@ -15,6 +15,7 @@ use super::arguments::Arguments;
 use super::output::{Meter, Metered};
 use super::{Answer, Connection, Outcome, Reply};
 use crate::errors::{Failure, missing_object, value_error};
+use crate::limits::SHORT_HISTORY_MAX;
 use crate::pools::Share;
 use crate::shared::Shared;
 
@@ -68,7 +69,6 @@ impl Connection {
         let seen = self.seen;
         let shared = Arc::clone(&self.shared);
         self.link.reply_with(args.id(), move |meter| {
-            meter.add_scan()?;
             let reader = &shared.reader;
             let mut listing = Listing::new(&shared);
             reader
@@ -77,6 +77,9 @@ impl Connection {
             let size = usize::try_from(size.clone()?)
                 .unwrap_or(0)
                 .min(listing.bytes_left / ENTRY_BYTES + 1);
+            if size > SHORT_HISTORY_MAX {
+                meter.add_scan()?;
+            }
             for revision in reader.history(oid, seen, size)?.into_iter().take(size) {
                 // A pack may remove it meanwhile.
                 let Some(transaction) = reader.transaction(revision.tid)? else {

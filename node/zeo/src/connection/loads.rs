@@ -24,13 +24,7 @@ impl Connection {
         let oid = args.oid(0)?;
         let before = args.tid(1)?;
         self.shared.metrics.loads.inc();
-        let reader = &self.shared.reader;
-        let fits = |head: Revision| self.link.output.has_room(head.size as usize);
-        // A load waits behind any queued one, so that the replies keep their order.
-        let is_next = self.loads.is_empty();
-        let is_ready = is_next && reader.cached_revision(oid).flatten().is_some_and(fits);
-        let cached = is_ready.then(|| reader.try_load_before(oid, before, self.seen));
-        match cached.flatten() {
+        match self.try_load(oid, before) {
             Some(load) => self.send_load(args.id(), oid, load),
             None => self.loads.push_back(QueuedLoad {
                 id: args.id().clone(),
@@ -39,6 +33,22 @@ impl Connection {
             }),
         }
         Ok(None)
+    }
+
+    /// Loads a current revision from memory, if it can be sent at once.
+    fn try_load(&mut self, oid: Oid, before: Tid) -> Option<Load> {
+        let reader = &self.shared.reader;
+        let fits = |head: Revision| self.link.output.has_room(head.size as usize);
+        // A load waits behind any queued one, so that the replies keep their order.
+        let is_next = self.loads.is_empty();
+        let is_ready = is_next && reader.cached_revision(oid).flatten().is_some_and(fits);
+        is_ready.then(|| reader.try_load_before(oid, before, self.seen))?
+    }
+
+    /// The newest revision up to `tid`, if it is current and in memory.
+    fn cached_head(&self, oid: Oid, tid: Tid) -> Option<Revision> {
+        let head = self.shared.reader.cached_revision(oid).flatten();
+        head.filter(|head| head.tid <= tid)
     }
 
     pub(super) async fn answer_loads(&mut self) -> Outcome {
@@ -74,8 +84,12 @@ impl Connection {
         let reader = self.shared.reader.clone();
         let seen = self.seen;
         let source = Arc::clone(&self.source);
-        self.link.reply_with(&id, move |meter| {
-            meter.add_record(&reader, oid, before.previous().min(seen))?;
+        let as_of = before.previous().min(seen);
+        let size = self
+            .cached_head(oid, as_of)
+            .map_or(0, |head| head.size as usize);
+        self.link.reply_with_record(&id, size, move |meter| {
+            meter.add_record(&reader, oid, as_of)?;
             match reader.load_before(oid, before, seen)? {
                 Load::Found { data, start, end } => {
                     count_load(&source, &data);
@@ -106,8 +120,16 @@ impl Connection {
             let data = self.draft()?.data(&shared, oid).await?;
             return Ok(Some(data.ok_or_else(|| missing_object(oid))?.into()));
         }
+        if let Some(Load::Found { data, start, .. }) = self.try_load(oid, tid.next())
+            && start == tid
+        {
+            return Ok(Some(data.into()));
+        }
         let reader = self.shared.reader.clone();
-        self.link.reply_with(args.id(), move |meter| {
+        let size = self
+            .cached_head(oid, tid)
+            .map_or(0, |head| head.size as usize);
+        self.link.reply_with_record(args.id(), size, move |meter| {
             meter.add_record(&reader, oid, tid)?;
             let data = reader.record(oid, tid)?.and_then(|record| record.data);
             Ok(data.ok_or_else(|| missing_object(oid))?)
@@ -118,10 +140,11 @@ impl Connection {
     pub(super) async fn current_tid(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let oid = args.oid(0)?;
         let seen = self.seen;
-        let revision = self
-            .shared
-            .read(move |reader| Ok(reader.revision(oid, seen)?))
-            .await?;
+        let look_up = move |reader: &Reader| Ok(reader.revision(oid, seen)?);
+        let revision = match self.cached_head(oid, seen) {
+            None => self.shared.read(look_up).await?,
+            cached => cached,
+        };
         let revision = revision.filter(|revision| !revision.deleted);
         Ok(Some(
             revision.ok_or_else(|| missing_object(oid))?.tid.into(),

@@ -107,7 +107,8 @@ impl Meter {
 
 enum Part {
     Encoded(Bytes),
-    Built(Build),
+    /// A build, and the size of its data if that is known.
+    Built(Build, usize),
     /// Commits that are not encoded yet, and the size that their invalidations will have. They take little
     /// memory, because all connections share their oids.
     Invalidations(Vec<Committed>, usize),
@@ -230,8 +231,8 @@ impl Output {
         self.parts.push_back(part);
     }
 
-    pub(super) fn defer(&mut self, build: Build) {
-        self.push(Part::Built(build));
+    pub(super) fn defer(&mut self, build: Build, expected_bytes: usize) {
+        self.push(Part::Built(build, expected_bytes));
     }
 
     /// Adds a commit's invalidation, and returns by how much the buffer grew.
@@ -266,22 +267,25 @@ impl Output {
     pub(super) async fn flush(&mut self, sink: &mut Sink<'_>, encoding: Encoding) -> Outcome {
         let _batch = std::mem::take(&mut self.batch);
         while let Some(part) = self.parts.pop_front() {
-            let build: Build = match part {
+            let (build, expected_bytes): (Build, _) = match part {
                 Part::Encoded(bytes) => {
                     self.write_encoded(sink, bytes).await?;
                     continue;
                 }
-                Part::Built(build) => build,
-                Part::Invalidations(commits, bytes) => Arc::new(move |meter, out| {
-                    meter.add(bytes)?;
-                    for commit in &commits {
-                        encode_invalidation(encoding, out, commit);
-                    }
-                    Ok(())
-                }),
+                Part::Built(build, bytes) => (build, bytes),
+                Part::Invalidations(commits, bytes) => {
+                    let build: Build = Arc::new(move |meter, out| {
+                        meter.add(bytes)?;
+                        for commit in &commits {
+                            encode_invalidation(encoding, out, commit);
+                        }
+                        Ok(())
+                    });
+                    (build, bytes)
+                }
             };
             self.memory.resize(0);
-            self.write_built(sink, build).await?;
+            self.write_built(sink, build, expected_bytes).await?;
         }
         if self.buffer.capacity() > UNRESERVED_BYTES {
             let bytes = std::mem::take(&mut self.buffer).freeze();
@@ -309,12 +313,17 @@ impl Output {
         Ok(())
     }
 
-    async fn write_built(&self, sink: &mut Sink<'_>, build: Build) -> Outcome {
+    async fn write_built(
+        &self,
+        sink: &mut Sink<'_>,
+        build: Build,
+        expected_bytes: usize,
+    ) -> Outcome {
         let mut sent = 0;
         let mut window = usize::MAX;
         let mut first_build = None;
         loop {
-            let reply = self.build(&build).await?;
+            let reply = self.build(&build, expected_bytes).await?;
             let size = reply.bytes.len();
             // A pack may have removed the record. The client reconnects and asks again.
             if *first_build.get_or_insert((size, reply.checksum)) != (size, reply.checksum) {
@@ -336,15 +345,26 @@ impl Output {
         }
     }
 
-    /// Runs `build`, at first without a turn, until it has had enough memory.
-    async fn build(&self, build: &Build) -> Outcome<Built> {
-        let mut meter = Meter {
-            memory: self.client.budget().reservation(),
-            turn: None,
-            bytes: 0,
-            record_bytes_max: self.pools.shares.loaded_record_max(),
-        };
+    /// Runs `build` until it has had enough memory, at first without a turn unless it is known to need one.
+    async fn build(&self, build: &Build, expected_bytes: usize) -> Outcome<Built> {
+        // A record that can never fit is refused by the build, which must not wait for its memory.
+        let record_bytes_max = self.pools.shares.loaded_record_max();
+        let needs_turn = expected_bytes > BATCH_BYTES && expected_bytes as u64 <= record_bytes_max;
+        let mut needed_bytes = needs_turn.then_some(2 * expected_bytes);
         loop {
+            let (turn, memory) = match needed_bytes {
+                Some(bytes) => self
+                    .turn(bytes)
+                    .await
+                    .map(|(turn, memory)| (Some(turn), memory))?,
+                None => (None, self.client.budget().reservation()),
+            };
+            let mut meter = Meter {
+                memory,
+                turn,
+                bytes: 0,
+                record_bytes_max,
+            };
             let build = Arc::clone(build);
             let had_turn = meter.turn.is_some();
             let attempt = tokio::task::spawn_blocking(move || {
@@ -356,19 +376,12 @@ impl Output {
                     memory: meter.memory,
                 })
             });
-            let needed_bytes = match attempt.await {
+            needed_bytes = match attempt.await {
                 Ok(Ok(reply)) => return Ok(reply),
-                Ok(Err(Stopped::NeedsMemory(bytes))) if had_turn => 2 * bytes,
-                Ok(Err(Stopped::NeedsMemory(bytes))) => bytes,
+                Ok(Err(Stopped::NeedsMemory(bytes))) if had_turn => Some(2 * bytes),
+                Ok(Err(Stopped::NeedsMemory(bytes))) => Some(bytes),
                 Ok(Err(Stopped::Failed(failure))) => return Err(failure),
                 Err(panic) => return Err(Failure::Closed(panic.to_string())),
-            };
-            let (turn, memory) = self.turn(needed_bytes).await?;
-            meter = Meter {
-                memory,
-                turn: Some(turn),
-                bytes: 0,
-                record_bytes_max: self.pools.shares.loaded_record_max(),
             };
         }
     }

@@ -138,6 +138,11 @@ impl Connection {
         } else {
             options.invalidation_queue_size
         };
+        let fits = |records: usize| self.link.output.has_room(records * MISSED_OID_BYTES);
+        if let Some(oids) = self.shared.reader.try_changed_since(tid, seen, limit, fits) {
+            self.link.reply(args.id(), (seen, oids));
+            return Ok(None);
+        }
         let shared = Arc::clone(&self.shared);
         let label = self.label.clone();
         self.link.reply_with(args.id(), move |meter| {

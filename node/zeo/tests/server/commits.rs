@@ -12,6 +12,27 @@ const X: Oid = Oid(1);
 const Y: Oid = Oid(2);
 
 #[tokio::test]
+async fn current_and_older_revisions_of_any_size_are_found_by_their_exact_tid() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    for (oid, size) in [(Oid(1), 10), (Oid(2), 400_000)] {
+        let (old, new) = (vec![1; size], vec![2; size]);
+        let first = client.commit(&[(oid, Tid::ZERO, &old)]).await.unwrap();
+        let second = client.commit(&[(oid, first, &new)]).await.unwrap();
+        for (tid, data) in [(first, &old), (second, &new)] {
+            let loaded = client.call("loadSerial", (oid, tid)).await.unwrap();
+            assert!(loaded.as_bytes().unwrap() == data);
+            let loaded = client.load_before(oid, tid.next()).await.unwrap();
+            assert!(loaded.unwrap().data == data);
+        }
+        let later = client.call("loadSerial", (oid, second.next())).await;
+        assert!(later.unwrap_err().is("POSKeyError"));
+        assert_eq!(client.call("getTid", (oid,)).await.unwrap(), second.into());
+        assert_eq!(client.history(oid, 2).await.unwrap(), [second, first]);
+    }
+}
+
+#[tokio::test]
 async fn the_lock_is_free_before_a_commit_is_durable_and_nothing_is_visible_until_then() {
     let node = Node::start();
     let mut first = node.client().await;

@@ -182,31 +182,33 @@ impl Reader {
         tid: Tid,
         as_of: Tid,
         max_transactions: usize,
-        admit: impl FnOnce(usize) -> bool,
+        mut admit: impl FnMut(usize) -> bool,
     ) -> Result<Option<Vec<Oid>>> {
         let as_of = as_of.min(self.last_tid());
         if tid == as_of {
             return Ok(Some(Vec::new()));
         }
-        let admit = |transactions: usize, records: u64| {
-            transactions <= max_transactions && usize::try_from(records).is_ok_and(admit)
-        };
-        let known = self.shared().recent.lock().between(tid, as_of);
-        let changes = match known {
-            Some(known) => {
-                let records = known.iter().map(|oids| oids.len() as u64).sum();
-                // The start of the history is not one of its transactions.
-                (tid > Tid::ZERO && admit(known.len(), records)).then_some(known)
-            }
-            None => self.read_changes(tid, as_of, max_transactions, admit)?,
-        };
-        let changes = changes.filter(|_| tid >= self.info().packed);
-        Ok(changes.map(|changes| {
-            let mut oids = changes.concat();
-            oids.sort_unstable();
-            oids.dedup();
-            oids
-        }))
+        if let Some(oids) = self.try_changed_since(tid, as_of, max_transactions, &mut admit) {
+            return Ok(Some(oids));
+        }
+        self.read_changes(tid, as_of, max_transactions, admit)
+    }
+
+    /// [`Reader::changed_since`] for changes in memory; otherwise `None`. Never waits for the disk.
+    pub fn try_changed_since(
+        &self,
+        tid: Tid,
+        as_of: Tid,
+        max_transactions: usize,
+        admit: impl FnOnce(usize) -> bool,
+    ) -> Option<Vec<Oid>> {
+        let changes = self.shared().recent.lock().between(tid, as_of)?;
+        // The start of the history is not one of its transactions.
+        let is_listed = tid > Tid::ZERO
+            && tid >= self.info().packed
+            && changes.len() <= max_transactions
+            && admit(changes.iter().map(|oids| oids.len()).sum());
+        is_listed.then(|| union(changes.iter()))
     }
 
     /// Reads the objects of each transaction after `tid`, and keeps them for the next client.
@@ -215,16 +217,20 @@ impl Reader {
         tid: Tid,
         as_of: Tid,
         max_transactions: usize,
-        admit: impl FnOnce(usize, u64) -> bool,
-    ) -> Result<Option<Vec<Arc<[Oid]>>>> {
+        admit: impl FnOnce(usize) -> bool,
+    ) -> Result<Option<Vec<Oid>>> {
         let shared = self.shared();
         let view = shared.view.read();
         let (generation, is_published) = (view.generation, as_of <= view.summary.last);
         drop(view);
         let found = shared.transactions(tid..=as_of, max_transactions.saturating_add(2))?;
         let later = found.range(tid.next()..);
-        let records = later.clone().map(|(_, extent)| extent.records).sum();
-        if !is_published || !found.contains_key(&tid) || !admit(later.count(), records) {
+        let records: u64 = later.clone().map(|(_, extent)| extent.records).sum();
+        if !is_published
+            || !found.contains_key(&tid)
+            || later.count() > max_transactions
+            || !usize::try_from(records).is_ok_and(admit)
+        {
             return Ok(None);
         }
         drop(found);
@@ -241,18 +247,26 @@ impl Reader {
             let (tid, oids) = (header.value.tid, oids.into());
             commits.push(Committed { tid, oids });
         }
-        let mut recent = shared.recent.lock();
-        let view = shared.view.read();
-        // A resync may have replaced the history meanwhile, or a pack removed some of the records.
-        let is_exact = view.generation == generation && tid >= view.summary.pack.tid;
-        drop(view);
-        let mut previous = tid;
-        for commit in commits.iter().filter(|_| is_exact) {
-            recent.add(previous, commit.clone());
-            previous = commit.tid;
+        // A pack may have removed some of the records, and a resync may have replaced the history.
+        if tid < self.info().packed {
+            return Ok(None);
         }
-        Ok(Some(
-            commits.into_iter().map(|commit| commit.oids).collect(),
-        ))
+        let mut recent = shared.recent.lock();
+        if shared.view.read().generation == generation {
+            let mut previous = tid;
+            for commit in &commits {
+                recent.add(previous, commit.clone());
+                previous = commit.tid;
+            }
+        }
+        drop(recent);
+        Ok(Some(union(commits.iter().map(|commit| &commit.oids))))
     }
+}
+
+fn union<'a>(changes: impl Iterator<Item = &'a Arc<[Oid]>>) -> Vec<Oid> {
+    let mut oids: Vec<_> = changes.flat_map(|oids| oids.iter().copied()).collect();
+    oids.sort_unstable();
+    oids.dedup();
+    oids
 }
