@@ -238,7 +238,7 @@ impl Reader {
     }
 
     /// Reads a revision's record; `None` if a pack has just removed it.
-    fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
+    pub(crate) fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
         let read = self.shared().read_record(oid, revision);
         Ok(self.shared().checked(read)?.map(|framed| framed.value))
     }

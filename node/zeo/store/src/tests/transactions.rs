@@ -10,7 +10,7 @@ use standby_zeo_protocol::{Oid, Tid};
 use super::model::{Model, blob, put};
 use super::node::{Node, tiny};
 use crate::frame::{FILE_HEADER, Header};
-use crate::limits::RECENT_CACHE_DIVISOR;
+use crate::limits::{INDEX_BATCH, RECENT_CACHE_DIVISOR};
 use crate::scanner::Scanner;
 use crate::{
     Command, Commit, Committed, FileName, FileSystem, Load, Metadata, Observer, StageId,
@@ -232,6 +232,20 @@ fn a_scanner_reads_one_page_for_the_header_of_each_large_transaction() {
         assert_eq!(scanner.checksum(), Some(checksum));
         offset += node.reader().transaction(tid).unwrap().unwrap().size;
     }
+}
+
+#[test]
+fn the_digest_has_each_newest_revision_once_wherever_a_batch_of_the_index_ends() {
+    let digest = |rounds: &[&'static str]| {
+        let mut model = Model::default();
+        for data in rounds {
+            let oids = (0..INDEX_BATCH as u64).filter(|_| !data.is_empty());
+            model.commit(&oids.map(|oid| put(oid, *data)).collect::<Vec<_>>());
+        }
+        remembering(&model).state.digest().unwrap()
+    };
+    assert_eq!(digest(&["a", "b", "c"]), digest(&["", "", "c"]));
+    assert_ne!(digest(&["a", "b", "c"]), digest(&["a", "b", "d"]));
 }
 
 #[test]
