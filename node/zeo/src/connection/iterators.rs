@@ -188,7 +188,8 @@ impl Connection {
         let wanted_bytes = match cursor.kind {
             Kind::Batches => self.link.output.room(),
             // Many iterators are used for one transaction only, and are then abandoned.
-            Kind::Transactions(None) => 1,
+            // Those that read ahead keep that memory, so a connection may have only two.
+            Kind::Transactions(at) if at.is_none() || self.iterators.transactions.len() > 1 => 1,
             _ if pool.try_grow(&mut cursor.memory, ITERATOR_READ_AHEAD_BYTES) => {
                 ITERATOR_READ_AHEAD_BYTES
             }

@@ -117,7 +117,13 @@ impl ZeoState {
     fn receive(&mut self, chunk: &[u8]) -> Result<(), StoreError> {
         let receiver = self.receiver.as_mut().ok_or_else(no_restore)?;
         let was_cleared = receiver.cleared;
-        receiver.receive(chunk)?;
+        // A connection that stayed would take the emptied store for the end of its history.
+        let close_clients = || {
+            self.observer
+                .iter()
+                .for_each(|observer| observer.resynced())
+        };
+        receiver.receive(chunk, &close_clients)?;
         if receiver.cleared && !was_cleared {
             self.applied = Position::START;
             self.notify_resynced();

@@ -150,3 +150,19 @@ async fn only_the_client_that_is_behind_with_invalidations_is_disconnected() {
     }
     assert!(stalled.reply(request).await.unwrap_err().is_disconnect());
 }
+
+#[tokio::test]
+async fn abandoned_transaction_iterators_leave_room_for_others() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    for oid in 1..=4 {
+        client.commit(&[(Oid(oid), Tid::ZERO, b"x")]).await.unwrap();
+    }
+    for _ in 0..100 {
+        let id = client.call("iterator_start", ()).await.unwrap();
+        for _ in 0..2 {
+            let transaction = client.call("iterator_next", (&id,)).await.unwrap();
+            assert!(transaction.as_slice().is_some());
+        }
+    }
+}

@@ -188,8 +188,13 @@ impl Reader {
         if tid == as_of {
             return Ok(Some(Vec::new()));
         }
-        if let Some(oids) = self.try_changed_since(tid, as_of, max_transactions, &mut admit) {
-            return Ok(Some(oids));
+        let mut was_asked = false;
+        let listed = self.try_changed_since(tid, as_of, max_transactions, |records| {
+            was_asked = true;
+            admit(records)
+        });
+        if was_asked {
+            return Ok(listed);
         }
         self.read_changes(tid, as_of, max_transactions, admit)
     }

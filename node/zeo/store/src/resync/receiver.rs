@@ -73,14 +73,17 @@ impl Receiver {
         }
     }
 
-    pub fn receive(&mut self, chunk: &[u8]) -> Result<()> {
+    /// Calls `before_clearing` before it removes the published state.
+    pub fn receive(&mut self, chunk: &[u8], before_clearing: &dyn Fn()) -> Result<()> {
         self.buffer.extend_from_slice(chunk);
         let store = Arc::clone(&self.store);
         let mut writer = store.writer.lock();
         while let Some(item) = Item::take(&mut self.buffer)? {
             match (item, self.source) {
                 (Item::Start(start), None) => {
-                    parking_lot::MutexGuard::unlocked(&mut writer, || self.start(&start))?;
+                    parking_lot::MutexGuard::unlocked(&mut writer, || {
+                        self.start(&start, before_clearing)
+                    })?;
                 }
                 (Item::Start(_), _) | (_, None) => return Err(invalid("a misplaced start")),
                 (Item::Frame(frame), _) => append_frame(&mut writer, &frame)?,
@@ -112,10 +115,11 @@ impl Receiver {
         publish(&mut writer)
     }
 
-    fn start(&mut self, start: &Start) -> Result<()> {
+    fn start(&mut self, start: &Start, before_clearing: &dyn Fn()) -> Result<()> {
         let is_empty = self.store.writer.lock().meta.last_held() == Tid::ZERO;
         if start.reset && !is_empty {
             tracing::warn!("this node's data is of another history; removing it before the resync");
+            before_clearing();
             self.cleared = true;
             self.maintenance.clear()?;
         }

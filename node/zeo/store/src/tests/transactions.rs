@@ -293,3 +293,41 @@ fn damaged_records_and_blobs_are_reported() {
     assert!(blob.next_chunk(100).unwrap_err().is_corruption());
     assert_eq!(reports.load(Relaxed), 2);
 }
+
+#[test]
+fn the_memory_for_changes_is_asked_for_once() {
+    let mut model = Model::default();
+    let tids = [0, 1].map(|oid| model.commit(&[put(oid, "x")]));
+    let mut calls = 0;
+    let refuse = |_| {
+        calls += 1;
+        false
+    };
+    let node = remembering(&model);
+    let changed = node.reader().changed_since(tids[0], Tid::MAX, 9, refuse);
+    assert_eq!((changed.unwrap(), calls), (None, 1));
+}
+
+#[test]
+fn clients_are_closed_before_their_history_is_removed() {
+    struct LastAtClose(crate::Reader, Mutex<Vec<Tid>>);
+    impl Observer for LastAtClose {
+        fn committed(&self, _: &[Committed]) {}
+
+        fn resynced(&self) {
+            self.1.lock().push(self.0.last_tid());
+        }
+    }
+
+    let (mut lost, mut other) = (Model::default(), Model::default());
+    let tids = [0, 1, 2].map(|oid| lost.commit(&[put(oid, "x")]));
+    for oid in [0, 7, 8] {
+        other.commit(&[put(oid, "x")]);
+    }
+    other.force_promotion(5);
+    let mut node = Node::with(&lost);
+    let seen = Arc::new(LastAtClose(node.reader(), Mutex::default()));
+    node.state.set_observer(seen.clone());
+    node.resync(&Node::with(&other), usize::MAX).unwrap();
+    assert_eq!(seen.1.lock()[0], tids[2]);
+}
