@@ -12,7 +12,7 @@ mod load;
 mod maintenance;
 mod postgres;
 mod resync;
-mod servers;
+pub(crate) mod servers;
 mod shootout;
 mod start;
 mod throughput;

@@ -29,10 +29,16 @@ pub struct ServerProcess {
 impl ServerProcess {
     /// Starts `runzeo` with a `FileStorage`.
     pub async fn stock(directory: &Path) -> Result<Self> {
+        Self::stock_with(directory, "", "").await
+    }
+
+    /// Like [`Self::stock`], with more settings for the server and for the storage.
+    pub async fn stock_with(directory: &Path, server: &str, storage: &str) -> Result<Self> {
         let address = free_address()?;
         // By default it would log a warning for each vote that waits behind more than three others.
         let config = format!(
-            "<zeo>\naddress {address}\n</zeo>\n<filestorage>\npath Data.fs\n</filestorage>\n\
+            "<zeo>\naddress {address}\n{server}\n</zeo>\n\
+             <filestorage>\npath Data.fs\n{storage}\n</filestorage>\n\
              <eventlog>\nlevel error\n<logfile>\npath STDERR\n</logfile>\n</eventlog>\n"
         );
         let file = directory.join("zeo.conf");
@@ -44,6 +50,11 @@ impl ServerProcess {
 
     /// Starts a standalone node on `data`.
     pub async fn standalone(node: &Path, data: &Path) -> Result<Self> {
+        Self::standalone_with(node, data, &[]).await
+    }
+
+    /// Like [`Self::standalone`], with more flags.
+    pub async fn standalone_with(node: &Path, data: &Path, flags: &[&str]) -> Result<Self> {
         let address = free_address()?;
         let mut command = Command::new(node);
         command.args([
@@ -53,7 +64,7 @@ impl ServerProcess {
             "--client-listen",
             &address,
         ]);
-        command.arg("--data-dir").arg(data);
+        command.arg("--data-dir").arg(data).args(flags);
         Self::start(command, address, data.with_extension("log")).await
     }
 
@@ -101,7 +112,7 @@ impl Drop for ServerProcess {
 }
 
 /// Starts a primary (node 0) and a synchronous standby (node 1).
-pub async fn pair(setup: &Setup<'_>, flags: &[&str]) -> Result<(LoopbackCluster, Database)> {
+pub(super) async fn pair(setup: &Setup<'_>, flags: &[&str]) -> Result<(LoopbackCluster, Database)> {
     let spec = ClusterSpec {
         interface: Interface::Zeo,
         nodes: 2,
@@ -143,7 +154,7 @@ pub fn usage(pid: Option<u32>) -> Result<Usage> {
     ProcessMeter::begin(pid)?.end(1.0)
 }
 
-fn free_address() -> Result<String> {
+pub fn free_address() -> Result<String> {
     let address = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
     Ok(address.map_err(failed("find a free port"))?.to_string())
 }
