@@ -1,16 +1,16 @@
-//! `bench large`: starts, latency, failover, resync, backup and restore with many GiB of etcd data,
-//! under the Kubernetes mix. Nodes are processes on loopback, without TLS, and share one disk.
+//! `bench large`: Standby beside etcd, with many GiB of objects like pods, half of which are history.
 //!
-//! | Part | Method | Key in `ratios` |
-//! |---|---|---|
-//! | `start` | From a start after SIGKILL, with an empty page cache, to the first read | `start-read`: the bytes read from the disk, divided by those of the values |
-//! | `latency` | Writes for `--seconds`, and then during a physical compaction | `steady-p99`, `compaction-p99`: divided by that at a tenth of the size |
-//! | `reclaim` | Writes during a compaction and a `defrag` | `reclaim-p99`: the same |
-//! | `failover` | From SIGKILL of the primary to a put on the next one, without detection and Kubernetes | `failover`: divided by the time with 100 objects |
-//! | `rolling-update` | Each node is down for `--seconds`, and starts with an empty page cache | None; see `resyncs` |
-//! | `resync`, `backup`, `restore` | From an empty page cache and without load. The archive is an unencrypted directory. A restore ends with a node's first read. | The speed divided by that of sequential writes |
+//! The nodes are processes on loopback, without TLS, and share one disk and one page cache. Both stores
+//! have their default settings, except that etcd gets a large quota and a separate HTTP port. They run one
+//! after the other, through the same code, and each is deleted before the next. `--store single` with two
+//! sizes shows what grows faster than the data.
 //!
-//! A compaction or `defrag` counts for at least 2 s.
+//! The parts run in the order of [`Part`], so all before the compaction have the whole history. Each also
+//! reports [what the store used](usage).
+//!
+//! The benchmark acts as Standby's operator, and promotes the standby as soon as the killed primary has
+//! exited. Standby's write gap therefore includes neither detection nor the Kubernetes API, which do not
+//! depend on the data's size. That of etcd includes its election timeout.
 
 #![allow(
     clippy::cast_precision_loss,
@@ -18,257 +18,298 @@
 )]
 
 mod copies;
-mod replicated;
-mod single;
+mod etcd_members;
+mod fill;
+mod latency;
+mod recovery;
+mod results;
+mod standby;
+mod store;
+mod usage;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
-use etcd_client::{Client, GetOptions};
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::ValueEnum;
 use serde::Serialize;
-use serde_json::Value;
 use standby_testkit::Cgroup;
+use tempfile::TempDir;
 
-use crate::generator::Generator;
-use crate::{existing_file, node_binary, positive, save, select_by_name};
+use self::etcd_members::Members;
+use self::results::{Figures, Results, Run, figures};
+use self::standby::Trio;
+use self::usage::Usage;
+use crate::disk::disk_speed;
+use crate::etcd::scale::server::Launcher;
+use crate::{existing_file, node_binary, positive, save};
+use standby_e2e::limits::BENCH_STEP_TIMEOUT;
 use standby_e2e::paths::cache_directory;
 use standby_e2e::programs::{self, Programs};
 use standby_e2e::progress::Progress;
 
 const GIB: u64 = 1 << 30;
-const MEMORY_LIMIT_BYTES: u64 = 4 * GIB;
-/// The size of the mix's objects, and the fewest that it takes.
-const OBJECT_BYTES: u64 = 8_192;
-const OBJECTS_MIN: u64 = 100;
-/// Free space that stays unused. With less, a primary keeps no extra log for other nodes.
-const DISK_RESERVE_BYTES: u64 = 5 * GIB;
-/// The disk space of a node's log, and of what the mix writes.
-const NODE_OVERHEAD_BYTES: u64 = 3 * GIB;
+/// The disk space of a node's log, and of what the load writes.
+const NODE_OVERHEAD_GIB: f64 = 3.0;
+/// The most that is written to measure the disk's speed.
+const DISK_SAMPLE_MAX_BYTES: u64 = 2 * GIB;
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
-const PARTS: [&str; 8] = [
-    "start",
-    "latency",
-    "reclaim",
-    "failover",
-    "rolling-update",
-    "resync",
-    "backup",
-    "restore",
-];
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+enum StoreName {
+    /// Three nodes of Standby.
+    Standby,
+    /// Three members of etcd.
+    Etcd,
+    /// One standalone node of Standby.
+    Single,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+enum Part {
+    /// Write the data, and wait until every node has it. This part always runs.
+    Fill,
+    /// Start a node after SIGKILL, with an empty page cache, until it answers a read.
+    Start,
+    /// The write gap after SIGKILL of the primary or leader. Needs three nodes.
+    Failover,
+    /// Replace a node with an empty one, without load and with an empty page cache. Needs three nodes.
+    Resync,
+    /// Stop each node for --seconds under the Kubernetes mix. Only for `standby`.
+    RollingUpdate,
+    /// The latency of writes in the Kubernetes mix.
+    Latency,
+    /// The same during a compaction of the history, until every node has finished it.
+    Compaction,
+    /// The same during a defragmentation. Not for `etcd`, which serves nothing meanwhile.
+    Reclaim,
+    /// Write a base backup to an unencrypted directory, from an empty page cache. Only for `standby`.
+    Backup,
+    /// Restore that backup, until a node answers a read. Only for `standby`.
+    Restore,
+}
 
 /// The options of `bench large`.
 #[derive(Debug, clap::Args)]
 pub struct Options {
-    /// The size of the values in GiB. Parts that need several copies use less if the disk is too small.
-    #[arg(long, default_value_t = 32.0, value_parser = positive)]
-    gib: f64,
-    /// Run only these parts (comma-separated): start, latency, reclaim, failover, rolling-update,
-    /// resync, backup or restore.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
-    only: Vec<String>,
+    /// The size of the values in GiB, with their history. Several sizes are comma-separated.
+    #[arg(long, default_value = "8", value_delimiter = ',', value_parser = positive)]
+    gib: Vec<f64>,
+    /// The stores to measure (comma-separated).
+    #[arg(long, default_value = "standby,etcd", value_delimiter = ',')]
+    store: Vec<StoreName>,
+    /// Run only these parts (comma-separated).
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    only: Vec<Part>,
     /// The duration of the steady load, and of each node's absence in the rolling update.
-    #[arg(long, default_value_t = 60.0, value_parser = positive)]
+    #[arg(long, default_value_t = 15.0, value_parser = positive)]
     seconds: f64,
     /// The writes per second of the load.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// The number of failovers at each size. The median is reported.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    /// The number of failovers.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     kills: u32,
-    /// Pass the memory limit only as a flag, which leaves the page cache unlimited.
-    #[arg(long)]
-    no_cgroup: bool,
+    /// Limit each of Standby's processes to this much memory, including its page cache. Needs root.
+    #[arg(long, value_name = "GIB", value_parser = clap::value_parser!(u64).range(1..=1_024))]
+    memory_gib: Option<u64>,
     /// Run this standby-node instead of compiling a release build.
     #[arg(long, value_name = "FILE", value_parser = existing_file)]
     node: Option<PathBuf>,
 }
 
-#[derive(Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Results {
-    /// See the table in this module's comment.
-    ratios: BTreeMap<String, f64>,
-    limits_page_cache: bool,
-    parts: BTreeMap<String, Value>,
-    errors: Vec<String>,
-}
-
+/// The measurement of one store at one size.
 struct Bench<'a> {
     options: &'a Options,
-    programs: Programs,
-    node: PathBuf,
-    directory: &'a Path,
-    /// The free disk space before any part.
-    free_bytes: u64,
+    programs: &'a Programs,
+    node: &'a Path,
     progress: &'a Progress,
-    results: Results,
-    /// One for each limited process. They are removed when the benchmark ends.
+    directory: TempDir,
+    objects: u64,
+    memory_limit: Option<u64>,
+    run: RefCell<Run>,
+    /// The latest process of each name.
+    pids: RefCell<BTreeMap<String, u32>>,
     cgroups: RefCell<BTreeMap<String, Cgroup>>,
 }
 
-/// The largest number of objects for which `copies` copies fit in `free_bytes`. Each copy needs a
-/// tenth more for keys, summaries and dead records.
-fn fitting_objects(free_bytes: u64, copies: u64) -> u64 {
-    let each = free_bytes.saturating_sub(DISK_RESERVE_BYTES) / copies;
-    each.saturating_sub(NODE_OVERHEAD_BYTES) / (OBJECT_BYTES + OBJECT_BYTES / 10)
+impl StoreName {
+    /// The disk space for `gib` of values. The factors cover keys, dead records and partly used pages.
+    fn needed_gib(self, gib: f64) -> f64 {
+        let (nodes, factor) = match self {
+            Self::Standby => (3.0, 1.1),
+            Self::Etcd => (3.0, 1.3),
+            Self::Single => (1.0, 1.1),
+        };
+        nodes * (gib * factor + NODE_OVERHEAD_GIB)
+    }
 }
 
-fn gib(objects: u64) -> f64 {
-    (objects * OBJECT_BYTES) as f64 / GIB as f64
-}
-
-fn node_flags(objects: u64) -> [String; 2] {
-    let quota = 4 * (objects * OBJECT_BYTES + NODE_OVERHEAD_BYTES);
-    [
-        format!("--memory-limit={MEMORY_LIMIT_BYTES}"),
-        format!("--quota-backend-bytes={quota}"),
-    ]
-}
-
-async fn expect_objects(client: &mut Client, objects: u64) -> Result<()> {
-    let options = GetOptions::new()
-        .with_prefix()
-        .with_count_only()
-        .with_serializable();
-    let found = client.get("/registry/pods/", Some(options)).await?.count();
-    ensure!(
-        found.unsigned_abs() == objects,
-        "{found} of {objects} objects exist"
-    );
-    Ok(())
+/// The name of a store or a part on the command line.
+fn name_of(value: &impl ValueEnum) -> String {
+    let value = value.to_possible_value();
+    value.map_or_default(|value| value.get_name().to_owned())
 }
 
 impl Bench<'_> {
-    fn wants(&self, parts: &[&str]) -> bool {
-        let only = &self.options.only;
-        only.is_empty() || only.iter().any(|part| parts.contains(&part.as_str()))
+    fn wants(&self, part: Part) -> bool {
+        self.options.only.is_empty() || self.options.only.contains(&part)
     }
 
     fn duration(&self) -> Duration {
         Duration::from_secs_f64(self.options.seconds)
     }
 
-    /// The number of objects for a part that keeps `copies` of them on the disk.
-    #[allow(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        reason = "the size is positive and bounded"
-    )]
-    fn objects(&self, copies: u64) -> Result<u64> {
-        let wanted = ((self.options.gib / gib(1)) as u64).max(10 * OBJECTS_MIN);
-        let fitting = fitting_objects(self.free_bytes, copies);
-        ensure!(
-            fitting
-                >= if copies == 1 {
-                    wanted
-                } else {
-                    10 * OBJECTS_MIN
-                },
-            "--gib {}: {} has free space for {copies} × {:.1} GiB",
-            self.options.gib,
-            self.directory.display(),
-            gib(fitting)
-        );
-        Ok(wanted.min(fitting))
+    fn node_flags(&self) -> Vec<String> {
+        let limit = self.memory_limit.iter();
+        limit
+            .map(|bytes| format!("--memory-limit={bytes}"))
+            .collect()
     }
 
-    /// Has the kernel enforce the memory limit on a process. Those with the same `name` share it, so that
-    /// the page cache that one has filled counts for the next.
-    fn limit(&self, name: &str, pid: Option<u32>) -> Result<()> {
+    /// Meters a new process, and has the kernel enforce the memory limit on it. Those with the same `name`
+    /// share the limit, so that the page cache that one has filled counts for the next.
+    fn track(&self, name: &str, pid: Option<u32>) -> Result<()> {
         let pid = pid.with_context(|| format!("{name} is not running"))?;
         self.progress
             .println(&format!("  {name} has the PID {pid}"));
-        if !self.options.no_cgroup {
+        self.pids.borrow_mut().insert(name.to_owned(), pid);
+        if let Some(bytes) = self.memory_limit {
             let mut cgroups = self.cgroups.borrow_mut();
             if !cgroups.contains_key(name) {
-                cgroups.insert(name.to_owned(), Cgroup::with_memory(MEMORY_LIMIT_BYTES)?);
+                cgroups.insert(name.to_owned(), Cgroup::with_memory(bytes)?);
             }
             cgroups[name].add(pid)?;
         }
         Ok(())
     }
 
-    /// Creates the objects that are missing, and starts the load. With several endpoints, it survives
-    /// the loss of one.
-    async fn load(&self, endpoints: &[String], objects: u64) -> Result<Generator> {
-        let step = self
-            .progress
-            .step(&format!("preparing {:.2} GiB", gib(objects)));
-        let flags = [
-            format!("-rate={}", self.options.rate),
-            format!("-failover={}", endpoints.len() > 1),
-        ];
-        let mix =
-            Generator::kubernetes(&self.programs, &endpoints.join(","), objects, &flags).await?;
+    fn pids(&self) -> Vec<u32> {
+        self.pids.borrow().values().copied().collect()
+    }
+
+    /// Records the figures that `work` returns, its duration, and what the store used meanwhile.
+    async fn measure(&self, part: Part, work: impl Future<Output = Result<Figures>>) -> Result<()> {
+        let title = format!("{}: {}", self.run.borrow().title(), name_of(&part));
+        let step = self.progress.step(&title);
+        let mut usage = Usage::begin(&self.pids(), self.directory.path());
+        let began = Instant::now();
+        let mut work = Box::pin(tokio::time::timeout(BENCH_STEP_TIMEOUT, work));
+        let outcome = loop {
+            tokio::select! {
+                outcome = &mut work => break outcome,
+                () = tokio::time::sleep(SAMPLE_INTERVAL) => usage.sample(&self.pids()),
+            }
+        };
+        let mut all = figures([("seconds", began.elapsed().as_secs_f64())]);
+        all.extend(outcome.context(title.clone())?.context(title)?);
+        usage.sample(&self.pids());
+        all.extend(usage.figures());
         step.done();
-        Ok(mix)
-    }
-
-    fn record(&mut self, part: &str, objects: u64, mut figures: Value) {
-        figures["gib"] = gib(objects).into();
-        self.progress.println(&format!("{part}: {figures}"));
-        self.results.parts.insert(part.to_owned(), figures);
-    }
-
-    /// Keeps a failure from stopping the parts that have their own data.
-    fn note(&mut self, outcome: Result<()>, json: Option<&Path>) -> Result<()> {
-        if let Err(error) = outcome {
-            self.progress.println(&format!("failed: {error:#}"));
-            self.results.errors.push(format!("{error:#}"));
-        }
-        Ok(save(&self.results, json)?)
-    }
-
-    async fn measure(&mut self, json: Option<&Path>) -> Result<()> {
-        if self.wants(&["start", "latency"]) {
-            let outcome = Box::pin(self.start_and_latency(self.objects(1)?)).await;
-            self.note(outcome, json)?;
-        }
-        if self.wants(&["reclaim"]) {
-            let outcome = Box::pin(self.reclaim(self.objects(1)?)).await;
-            self.note(outcome, json)?;
-        }
-        if self.wants(&["failover", "rolling-update", "resync", "backup", "restore"]) {
-            let outcome = Box::pin(self.replicated(self.objects(3)?)).await;
-            self.note(outcome, json)?;
-        }
-        for (name, ratio) in &self.results.ratios {
-            self.progress.println(&format!("{name:<16} {ratio:>8.3}"));
-        }
-        if !self.results.errors.is_empty() {
-            bail!(self.results.errors.join("\n"));
-        }
+        self.record(part, all);
         Ok(())
+    }
+
+    fn record(&self, part: Part, figures: Figures) {
+        self.progress.println(&format!("  {figures:?}"));
+        let mut run = self.run.borrow_mut();
+        run.parts.entry(part).or_default().extend(figures);
+    }
+
+    async fn run_parts(&self, store: StoreName) -> Result<()> {
+        let directory = self.directory.path();
+        let sample = fill::value_bytes(self.objects).min(DISK_SAMPLE_MAX_BYTES);
+        let speed = disk_speed(directory, sample)?;
+        self.record(Part::Fill, figures([("diskMbPerSecond", speed)]));
+        match store {
+            StoreName::Standby => {
+                let mut trio = Trio::start(self.node, directory, &self.node_flags()).await?;
+                self.fill(&mut trio).await?;
+                self.recoveries(&mut trio).await?;
+                if self.wants(Part::Resync) {
+                    let from_snapshot = trio.replica_got_a_snapshot()?.into();
+                    self.record(Part::Resync, figures([("fromSnapshot", from_snapshot)]));
+                }
+                if self.wants(Part::RollingUpdate) {
+                    self.rolling_update(&mut trio).await?;
+                }
+                Box::pin(self.latencies(&trio, self.wants(Part::Reclaim))).await?;
+                Box::pin(self.copies(trio)).await
+            }
+            StoreName::Etcd => {
+                let mut members = Members::start(&self.programs.path("etcd"), directory)?;
+                self.fill(&mut members).await?;
+                self.recoveries(&mut members).await?;
+                Box::pin(self.latencies(&members, false)).await
+            }
+            StoreName::Single => {
+                let launcher = Launcher::standby(self.node, directory);
+                let mut server = launcher.start_with(&self.node_flags()).await?;
+                self.fill(&mut server).await?;
+                if self.wants(Part::Start) {
+                    self.cold_start(&mut server, 0).await?;
+                }
+                Box::pin(self.latencies(&server, self.wants(Part::Reclaim))).await
+            }
+        }
     }
 }
 
-/// Runs the selected parts, and removes their data.
+fn check_free_space(store: StoreName, gib: f64) -> Result<()> {
+    let directory = cache_directory();
+    let disk = rustix::fs::statvfs(&directory)?;
+    let free = (disk.f_bavail * disk.f_frsize) as f64 / GIB as f64;
+    let needed = store.needed_gib(gib);
+    ensure!(
+        needed <= free,
+        "--gib {gib}: --store {} needs {needed:.1} GiB in {}, which has {free:.1} GiB free",
+        name_of(&store),
+        directory.display()
+    );
+    Ok(())
+}
+
+/// Measures each store at each size, and removes its data. A failure does not stop the other runs.
 pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
-    select_by_name(&PARTS, |name| *name, &options.only)?;
+    let sizes = |&store| options.gib.iter().map(move |&gib| (store, gib));
+    let runs: Vec<_> = options.store.iter().flat_map(sizes).collect();
     let progress = Progress::new();
     let programs = programs::build_benchmark(&progress)?;
     let node = node_binary(options.node.as_deref(), &progress).await?;
-    let directory = tempfile::TempDir::with_prefix_in("bench-large-", cache_directory())?;
-    let results = Results {
-        limits_page_cache: !options.no_cgroup,
-        ..Results::default()
-    };
-    let disk = rustix::fs::statvfs(directory.path())?;
-    let mut bench = Bench {
-        free_bytes: disk.f_bavail * disk.f_frsize,
-        options,
-        programs,
-        node,
-        directory: directory.path(),
-        progress: &progress,
-        results,
-        cgroups: RefCell::default(),
-    };
-    tokio::select! {
-        outcome = bench.measure(json) => outcome,
-        _ = tokio::signal::ctrl_c() => Err(anyhow::anyhow!("interrupted")),
+    for &(store, gib) in &runs {
+        check_free_space(store, gib)?;
     }
+    let mut results = Results::default();
+    for (store, gib) in runs {
+        let memory_gib = options.memory_gib.filter(|_| store != StoreName::Etcd);
+        let bench = Bench {
+            options,
+            programs: &programs,
+            node: &node,
+            progress: &progress,
+            directory: TempDir::with_prefix_in("bench-large-", cache_directory())?,
+            objects: fill::objects(gib),
+            memory_limit: memory_gib.map(|gib| gib * GIB),
+            run: RefCell::new(Run::new(store, gib)),
+            pids: RefCell::default(),
+            cgroups: RefCell::default(),
+        };
+        let outcome = tokio::select! {
+            outcome = Box::pin(bench.run_parts(store)) => outcome,
+            _ = tokio::signal::ctrl_c() => return Err(anyhow!("interrupted")),
+        };
+        if let Err(error) = outcome {
+            progress.println(&format!("failed: {error:#}"));
+            results.errors.push(format!("{error:#}"));
+        }
+        results.runs.push(bench.run.into_inner());
+        save(&results, json)?;
+    }
+    progress.println(&results.table());
+    ensure!(results.errors.is_empty(), results.errors.join("\n"));
+    Ok(())
 }

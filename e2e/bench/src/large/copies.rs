@@ -1,135 +1,98 @@
-//! The parts of `bench large` that copy all data, from a cold cache: resync, base backup and restore.
+//! The base backup and the restore of `bench large`, from a cold cache. After a compaction they copy only
+//! the half that is left.
 
-use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
-use serde_json::json;
 use tokio::process::Command;
 
-use super::replicated::Trio;
-use super::{Bench, GIB, expect_objects, node_flags};
-use crate::disk::{disk_speed, evict, megabytes};
-use crate::etcd::scale::server::Launcher;
-use crate::rounded;
+use super::results::figures;
+use super::standby::Trio;
+use super::store::{Replicated as _, Store as _};
+use super::{Bench, Part};
+use crate::disk::{evict, megabytes};
+use crate::etcd::scale::server::{Launcher, Server};
 use standby_e2e::limits::BENCH_STEP_TIMEOUT;
 
-/// The most that is written to measure the disk's speed.
-const SAMPLE_MAX_BYTES: u64 = 2 * GIB;
-
 impl Bench<'_> {
-    pub(super) async fn copies(&mut self, mut trio: Trio, objects: u64) -> Result<()> {
-        let status = trio.cluster.client(trio.primary).await.status().await?;
-        let size = (objects, status.db_size().unsigned_abs());
-        if self.wants(&["resync"]) {
-            discard_replica(&mut trio)?;
-            self.copy("resync", size, async |bench| {
-                bench.start_replica(&mut trio).await
-            })
-            .await?;
-            expect_objects(&mut trio.cluster.client(trio.replica).await, objects).await?;
-            // A small state is still entirely in the log, and then fills the first database.
-            let from_snapshot = trio
-                .databases(trio.replica)?
-                .iter()
-                .any(|name| name != OsStr::new("1"));
-            self.results.parts.entry("resync".to_owned()).or_default()["fromSnapshot"] =
-                from_snapshot.into();
+    pub(super) async fn copies(&self, mut trio: Trio) -> Result<()> {
+        if !self.wants(Part::Backup) && !self.wants(Part::Restore) {
+            return Ok(());
         }
-        let archive = tempfile::tempdir_in(self.directory)?;
-        if self.wants(&["backup", "restore"]) {
-            discard_replica(&mut trio)?;
-            self.copy("backup", size, async |bench| {
-                bench.back_up(&mut trio, archive.path()).await
-            })
-            .await?;
-        }
+        let status = trio.primary_client().await?.status().await?;
+        let size_mb = megabytes(status.raft_used_db_size().unsigned_abs());
+        // The archive takes the replica's disk space.
+        trio.discard(trio.replica).await?;
+        let archive = tempfile::tempdir_in(self.directory.path())?;
+        self.copy(
+            Part::Backup,
+            size_mb,
+            self.back_up(&mut trio, archive.path()),
+        )
+        .await?;
         drop(trio);
-        if self.wants(&["restore"]) {
-            self.copy("restore", size, async |bench| {
-                bench.restore(archive.path(), objects).await
-            })
-            .await?;
+        if self.wants(Part::Restore) {
+            let launcher = Launcher::standby(self.node, self.directory.path());
+            let mut server = launcher.start_with(&self.node_flags()).await?;
+            server.kill().await?;
+            std::fs::remove_dir_all(server.data_dir())?;
+            let restore = Box::pin(self.restore(archive.path(), &mut server));
+            self.copy(Part::Restore, size_mb, restore).await?;
+            self.expect_objects(&server.node(0)).await?;
         }
         Ok(())
     }
 
-    /// Compares `work`, which returns its seconds, with sequential writes before and after it.
     async fn copy(
-        &mut self,
-        part: &str,
-        (objects, bytes): (u64, u64),
-        work: impl AsyncFnOnce(&Self) -> Result<f64>,
+        &self,
+        part: Part,
+        size_mb: f64,
+        work: impl Future<Output = Result<()>>,
     ) -> Result<()> {
-        let step = self.progress.step(part);
-        evict(self.directory)?;
-        let before = disk_speed(self.directory, bytes.min(SAMPLE_MAX_BYTES))?;
-        let seconds = Box::pin(work(self)).await?;
-        let after = disk_speed(self.directory, bytes.min(SAMPLE_MAX_BYTES))?;
-        step.done();
-        let speed = megabytes(bytes) / seconds;
-        self.results
-            .ratios
-            .insert(part.to_owned(), speed / f64::midpoint(before, after));
-        self.record(part, objects, json!({"seconds": rounded(seconds), "mbPerSecond": rounded(speed), "diskMbPerSecond": [before, after]}));
-        Ok(())
+        evict(self.directory.path())?;
+        let timed = async {
+            let began = Instant::now();
+            work.await?;
+            let speed = size_mb / began.elapsed().as_secs_f64();
+            Ok(figures([("dataMb", size_mb), ("mbPerSecond", speed)]))
+        };
+        self.measure(part, timed).await
     }
 
-    async fn back_up(&self, trio: &mut Trio, archive: &Path) -> Result<f64> {
+    async fn back_up(&self, trio: &mut Trio, archive: &Path) -> Result<()> {
         trio.cluster.enable_backups().await?;
-        let began = Instant::now();
         let mut archiver = trio
             .cluster
             .start_archiver(&[format!("--url={}", archive.display())])
             .await?;
-        self.limit("archiver", Some(archiver.pid()?.cast_unsigned()))?;
+        self.track("archiver", Some(archiver.pid()?.cast_unsigned()))?;
         archiver.timeout = BENCH_STEP_TIMEOUT;
         archiver
             .wait("a base backup", |report| !report.restorable.is_empty())
             .await?;
-        Ok(began.elapsed().as_secs_f64())
+        Ok(())
     }
 
-    /// Returns the seconds until a node answers a read from the restored data.
-    async fn restore(&self, archive: &Path, objects: u64) -> Result<f64> {
-        let mut server = Launcher::standby(&self.node, self.directory)
-            .start_with(&node_flags(objects))
-            .await?;
-        server.kill().await?;
-        std::fs::remove_dir_all(server.data_dir())?;
-        let mut restore = Command::new(&self.node);
-        restore
+    /// Returns once the stopped `server` answers a read from the restored data.
+    async fn restore(&self, archive: &Path, server: &mut Server) -> Result<()> {
+        let child = Command::new(self.node)
             .args(["restore", "--url"])
             .arg(archive)
             .arg("--data-dir")
-            .arg(server.data_dir());
-        let began = Instant::now();
-        let child = restore
+            .arg(server.data_dir())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .kill_on_drop(true)
             .spawn()?;
-        self.limit("restore", child.id())?;
-        let output = tokio::time::timeout(BENCH_STEP_TIMEOUT, child.wait_with_output()).await??;
+        self.track(&server.node(0).name, child.id())?;
+        let output = child.wait_with_output().await?;
         ensure!(
             output.status.success(),
             "the restore failed: {}",
             String::from_utf8_lossy(&output.stderr)
         );
-        server.launch()?;
-        self.limit("restore", Some(server.pid()))?;
-        server.await_read().await?;
-        let seconds = began.elapsed().as_secs_f64();
-        expect_objects(&mut server.client().await?, objects).await?;
-        Ok(seconds)
+        self.start_node(server, 0, 0).await.map(drop)
     }
-}
-
-fn discard_replica(trio: &mut Trio) -> Result<()> {
-    trio.cluster.kill(trio.replica)?;
-    Ok(std::fs::remove_dir_all(
-        trio.cluster.node(trio.replica).data_dir(),
-    )?)
 }
