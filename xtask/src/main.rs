@@ -47,7 +47,7 @@ enum Task {
     /// Build release images, and load them if the local Kubernetes is up.
     Images(Forwarded),
     /// Run a benchmark: failover, zone, control-plane, detection, degraded, scrub, etcd, large, zeo, groups, backup,
-    /// log, footprint or operator.
+    /// features, log, footprint or operator.
     Bench(Forwarded),
     /// Inject random faults on the local Kubernetes, or with --healthy, leave its clusters running.
     Soak(Forwarded),

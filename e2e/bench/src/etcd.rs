@@ -6,7 +6,7 @@
 
 mod auth;
 pub mod deployed;
-mod json;
+pub(crate) mod json;
 pub(crate) mod scale;
 mod standard;
 

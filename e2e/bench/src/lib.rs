@@ -12,6 +12,7 @@ mod disk;
 pub mod etcd;
 pub mod failover;
 mod false_positives;
+pub mod features;
 pub mod footprint;
 mod generator;
 pub mod groups;

@@ -113,6 +113,8 @@ enum Bench {
         #[command(flatten)]
         options: bench::etcd::deployed::Options,
     },
+    /// Compare the CPU time of every call and command that moves data with its rival's, at two sizes.
+    Features(bench::features::Options),
     /// Measure starts, latency, failover, resync, backup and restore with many GiB of etcd data.
     Large(bench::large::Options),
     /// Draw the results of `bench etcd` and `bench zeo` as one chart.
@@ -240,6 +242,7 @@ async fn measure(number: u8, what: Bench, json: Option<&Path>) -> Result<()> {
             Box::pin(bench::control_plane::run(&options, number, json)).await?;
         }
         Bench::Zone(options) => Box::pin(bench::zone::run(&options, number, json)).await?,
+        Bench::Features(options) => bench::features::run(&options, json).await?,
         Bench::Large(options) => bench::large::run(&options, json).await?,
         Bench::Chart(options) => bench::headline::run(&options)?,
         Bench::Zeo(options) => bench::zeo::run(&options, number, json).await?,

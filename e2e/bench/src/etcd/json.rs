@@ -68,10 +68,10 @@ fn put_all(address: &str) -> io::Result<Report> {
 }
 
 /// One HTTP/1.1 connection that is kept alive.
-struct Client(BufReader<TcpStream>);
+pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
-    fn connect(address: &str) -> io::Result<Self> {
+    pub fn connect(address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
@@ -94,7 +94,7 @@ impl Client {
     }
 
     /// Returns the body of a successful response.
-    fn post(&mut self, path: &str, body: &str) -> io::Result<Vec<u8>> {
+    pub fn post(&mut self, path: &str, body: &str) -> io::Result<Vec<u8>> {
         let length = body.len();
         let request = format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {length}\r\n\r\n{body}"
