@@ -119,9 +119,9 @@ impl ZeoState {
         let was_cleared = receiver.cleared;
         // A connection that stayed would take the emptied store for the end of its history.
         let close_clients = || {
-            self.observer
-                .iter()
-                .for_each(|observer| observer.resynced())
+            if let Some(observer) = &self.observer {
+                observer.resynced();
+            }
         };
         receiver.receive(chunk, &close_clients)?;
         if receiver.cleared && !was_cleared {
