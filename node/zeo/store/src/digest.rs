@@ -33,7 +33,7 @@ pub(crate) fn digest(store: &Arc<Store>) -> Result<u64> {
             {
                 continue;
             }
-            // A compaction removes an object's revisions before its marks, so it is looked up again.
+            // A compaction removes an object's revisions before its marks, so the index is read again.
             let record = if is_compacting {
                 reader.record(oid, revision.tid)?
             } else {
