@@ -1,48 +1,36 @@
 //! Exact CPU time. `/proc` counts in ticks of 10 ms, or forgets the threads that have exited.
 
-use std::ffi::{c_int, c_long};
-use std::io;
 use std::time::{Duration, Instant};
 
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike as _;
+use nix::time::{ClockId, clock_getcpuclockid};
+use nix::unistd::Pid;
 use procfs::process::Process;
-use rustix::time::Timespec;
-use standby_e2e::error::{Error, Result, ensure};
+use standby_e2e::error::{Result, ensure};
 use standby_e2e::limits::COMMAND_TIMEOUT;
 
 /// A server is idle if it uses less than [`IDLE_CPU_MAX`] in this time. That outlasts the pauses of
 /// etcd's background work.
 const IDLE_WINDOW: Duration = Duration::from_millis(25);
 const IDLE_CPU_MAX: Duration = Duration::from_millis(1);
-const RUSAGE_CHILDREN: c_int = -1;
-
-// `rustix` has neither the clock of another process nor `getrusage`.
-unsafe extern "C" {
-    safe fn clock_getcpuclockid(process: c_int, clock: &mut c_int) -> c_int;
-    safe fn clock_gettime(clock: c_int, time: &mut Timespec) -> c_int;
-    /// The usage starts with the seconds and microseconds in user mode, and in the kernel.
-    safe fn getrusage(who: c_int, usage: &mut [c_long; 18]) -> c_int;
-}
 
 /// The CPU time of all threads that a running process has had.
 pub fn of_process(id: u32) -> Result<Duration> {
-    let mut clock = 0;
-    let mut time = Timespec::default();
+    let has_exited = || format!("process {id} has exited");
     // The ID 0 would mean this process.
-    let is_read = id != 0
-        && clock_getcpuclockid(id.cast_signed(), &mut clock) == 0
-        && clock_gettime(clock, &mut time) == 0;
-    ensure(is_read, || format!("process {id} has exited"))?;
-    Ok(Duration::try_from(time)?)
+    ensure(id != 0, has_exited)?;
+    let time = clock_getcpuclockid(Pid::from_raw(id.cast_signed())).and_then(ClockId::now);
+    ensure(time.is_ok(), has_exited)?;
+    Ok(time?.into())
 }
 
 /// The CPU time of the children that this process has waited for.
 fn of_children() -> Result<Duration> {
-    let mut usage = [0; 18];
-    if getrusage(RUSAGE_CHILDREN, &mut usage) != 0 {
-        return Err(Error::from(io::Error::last_os_error()));
-    }
-    let micros = (usage[0] + usage[2]) * 1_000_000 + usage[1] + usage[3];
-    Ok(Duration::from_micros(micros.unsigned_abs()))
+    let usage = getrusage(UsageWho::RUSAGE_CHILDREN)?;
+    let time = usage.user_time() + usage.system_time();
+    let micros = time.num_microseconds().unsigned_abs();
+    Ok(Duration::from_micros(micros))
 }
 
 fn of_processes(ids: &[u32]) -> Result<Duration> {
