@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use standby_api::{StandbyCluster, StandbyClusterStatus, StandbyView, check_change};
 use standby_control::{OPERATOR_IDENTITY, v1};
 use standby_core::Micros;
+use standby_operator_core::model::BackupFacts;
 use standby_operator_core::model::cluster_facts;
 use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
 use standby_operator_core::reconciler::{
@@ -163,8 +164,9 @@ impl Operator {
                         .execute(&planned.action, &self.cluster, moment.now)?;
                     self.config.wake.notify_one();
                 }
-                self.status
-                    .send_replace(self.reconciler.update_status(&round, moment));
+                let no_backups = BackupFacts::default();
+                let (status, _) = self.reconciler.update_status(&round, &no_backups, moment);
+                self.status.send_replace(status);
                 return Ok(Some(Input::BackgroundScheduled { deferred: None }));
             }
         }
