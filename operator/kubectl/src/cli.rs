@@ -2,6 +2,7 @@
 
 mod backup;
 mod diagnosis;
+mod help;
 mod rewind;
 mod selftest;
 mod site;
@@ -42,6 +43,7 @@ Exit codes:
     version,
     about,
     after_help = EXIT_CODES,
+    help_template = help::template(),
     max_term_width = 100
 )]
 pub struct Arguments {
@@ -368,8 +370,9 @@ pub struct Recover {
 
 /// Arguments of `fence`.
 #[derive(Debug, Args)]
+#[command(override_usage = "kubectl standby fence [OPTIONS] [CLUSTER] <NODE>...")]
 pub struct Fence {
-    /// Pod names of the nodes.
+    /// The cluster, which is optional, and then the pod names of the nodes.
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
     /// Fence the nodes even if that stops writes.
@@ -383,19 +386,21 @@ pub struct Fence {
 /// Selects nodes by name, or all nodes of a cluster.
 #[derive(Debug, Args)]
 pub struct NodeSelection {
-    /// Pod names of the nodes.
+    /// The cluster, and then the pod names of the nodes. The cluster is optional before nodes, or if
+    /// the namespace has exactly one.
     #[arg(value_name = "NODE", required_unless_present = "all")]
     pub nodes: Vec<String>,
     /// Select all nodes of the cluster.
-    #[arg(long, conflicts_with = "nodes")]
+    #[arg(long)]
     pub all: bool,
-    /// The cluster for --all. Optional if the namespace has exactly one.
-    #[arg(long, value_name = "NAME", requires = "all")]
+    /// Another way to name the cluster for --all.
+    #[arg(long, hide = true, requires = "all", conflicts_with = "nodes")]
     pub cluster: Option<String>,
 }
 
 /// Arguments of `unfence`.
 #[derive(Debug, Args)]
+#[command(override_usage = "kubectl standby unfence [OPTIONS] [CLUSTER] <NODE...|--all>")]
 pub struct Unfence {
     /// The nodes to act on.
     #[command(flatten)]
@@ -407,6 +412,7 @@ pub struct Unfence {
 
 /// Arguments of `restart`.
 #[derive(Debug, Args)]
+#[command(override_usage = "kubectl standby restart [OPTIONS] [CLUSTER] <NODE...|--all>")]
 pub struct Restart {
     /// The nodes to act on.
     #[command(flatten)]

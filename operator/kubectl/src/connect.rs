@@ -15,7 +15,7 @@ use self::tunnel::Tunnel;
 use crate::cli::{Connect, Format};
 use crate::client::ApiClient;
 use crate::error::Result;
-use crate::output::{Output, ProgressLine};
+use crate::output::{self, Output};
 use crate::terminal::interrupted;
 
 /// Runs until a signal arrives or the cluster is deleted. Catching the signals lets it stop kubectl
@@ -50,7 +50,7 @@ async fn serve<W: Write>(api: &ApiClient, args: &Connect, output: &mut Output<W>
     if output.format() == Format::Text {
         output.document(&document)?;
         for note in &credentials.notes {
-            ProgressLine::new(true).show(&format!("note: {note}"));
+            output::note(&format!("note: {note}"));
         }
     } else {
         // The output stays open, so a reader needs the end of the line.

@@ -10,11 +10,11 @@ use serde::Serialize;
 use standby_api::migration::{CutoverStep, MirrorPhase, MirrorStatus};
 
 use self::steps::{Steps, refused};
-use crate::cli::{Cutover, Format};
+use crate::cli::Cutover;
 use crate::client::ApiClient;
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::output::{ProgressLine, quoted};
+use crate::output::quoted;
 use crate::render::Render;
 use crate::request::check_confirmation;
 use crate::terminal;
@@ -54,36 +54,23 @@ impl Render for CutoverDocument {
     }
 }
 
-pub(crate) async fn run(
-    client: &ApiClient,
-    args: &Cutover,
-    format: Format,
-) -> Result<CutoverDocument> {
+pub(crate) async fn run(client: &ApiClient, args: &Cutover) -> Result<CutoverDocument> {
     if !(args.yes || args.dry_run || args.abort || stdin().is_terminal()) {
         let message = "a cutover needs confirmation: run it on a terminal, or pass --yes";
         return Err(Error::Usage(message.into()));
     }
-    let progress = ProgressLine::new(format == Format::Text);
     let interrupt = terminal::interrupted();
-    Box::pin(perform(
-        client,
-        args,
-        progress,
-        terminal::confirm,
-        interrupt,
-    ))
-    .await
+    Box::pin(perform(client, args, terminal::confirm, interrupt)).await
 }
 
 /// Performs the verb. `confirm` answers its questions, and `interrupt` stops it.
 pub async fn perform(
     client: &ApiClient,
     args: &Cutover,
-    progress: ProgressLine,
     confirm: impl AsyncFnMut(&str) -> bool,
     interrupt: impl Future<Output = ()>,
 ) -> Result<CutoverDocument> {
-    let mut steps = Steps::begin(client, args, progress).await?;
+    let mut steps = Steps::begin(client, args).await?;
     let message = if args.abort {
         let aborted = steps.take(CutoverStep::Abort).await;
         aborted.map_err(|cause| unconfirmed(&steps, cause))?

@@ -24,7 +24,7 @@ use crate::cluster::{full_name, members};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{ACTIVITY_WINDOW, API_CALL_MS, CLIENTS_NAMED_MAX};
-use crate::output::ProgressLine;
+use crate::progress::ProgressLine;
 
 /// Output of `usage`.
 #[derive(Serialize)]
@@ -138,7 +138,7 @@ pub(crate) async fn top(api: &ApiClient, args: &cli::Top) -> Result<TopDocument>
     let mut nodes = Nodes::new(api, &cluster, &args.common).await?;
     nodes.query.duration = args.duration;
     let note = format!("counting for {:?} on {}", args.duration, names.join(", "));
-    ProgressLine::new(!args.common.quiet).show(&note);
+    let _progress = ProgressLine::start(note);
     let results = join_all(names.iter().map(|name| nodes.top(name))).await;
     let mut counted = Vec::new();
     let mut reports = Vec::new();

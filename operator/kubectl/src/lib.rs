@@ -17,6 +17,7 @@ pub mod document;
 pub mod error;
 pub mod limits;
 pub mod output;
+mod progress;
 pub mod render;
 pub mod report;
 pub mod request;
@@ -46,6 +47,7 @@ use crate::output::Output;
 /// Runs a parsed command line, writing to standard output, and returns the exit code.
 pub async fn run(arguments: Arguments) -> u8 {
     let format = arguments.global.output;
+    progress::configure(&arguments);
     let mut output = Output::standard(format);
     match dispatch(arguments, &mut output).await {
         Ok(code) => code,

@@ -24,6 +24,8 @@ pub const CONNECT_CLIENTS_MAX: usize = 32;
 pub const CLIENTS_NAMED_MAX: usize = 20;
 /// Polling interval of `--wait`.
 pub const WAIT_POLL_MS: u64 = 250;
+/// Interval at which an unchanged progress line is repeated.
+pub const PROGRESS_REPEAT_MS: u64 = 30_000;
 /// How long `--wait` ignores an identical outcome that predates the request. After that, the
 /// operator has reevaluated the request and left the outcome unchanged.
 pub const STALE_OUTCOME_MS: u64 = 5_000;

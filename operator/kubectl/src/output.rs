@@ -90,30 +90,9 @@ pub(crate) fn yaml(value: &impl Serialize) -> Result<String> {
         .map_err(|error| Error::Document(error.to_string()))
 }
 
-/// Prints the progress of `--wait` to standard error, whenever it changes.
-#[derive(Debug)]
-pub struct ProgressLine {
-    is_enabled: bool,
-    last: String,
-}
-
-impl ProgressLine {
-    /// Creates a printer, which stays silent unless `is_enabled`.
-    #[must_use]
-    pub fn new(is_enabled: bool) -> Self {
-        Self {
-            is_enabled,
-            last: String::new(),
-        }
-    }
-
-    pub(crate) fn show(&mut self, text: &str) {
-        if self.is_enabled && self.last != text {
-            text.clone_into(&mut self.last);
-            // A closed standard error is ignored.
-            let _ = writeln!(std::io::stderr(), "{}", one_line(text));
-        }
-    }
+/// Prints one line to standard error, which may be closed.
+pub(crate) fn note(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", one_line(text));
 }
 
 /// Quotes a word for a POSIX shell.

@@ -25,7 +25,8 @@ use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
-use crate::output::{Output, ProgressLine, yaml};
+use crate::output::{Output, yaml};
+use crate::progress::ProgressLine;
 
 /// The fields of the source's spec that would not suit a new, independent cluster.
 const OMITTED_FIELDS: [&str; 4] = ["bootstrap", "feed", "hibernated", "replicaOf"];
@@ -90,7 +91,7 @@ pub(crate) async fn restore<W: Write>(
     if !args.wait {
         return Ok(None);
     }
-    let outcome = wait(client, &args.name, args.timeout, ProgressLine::new(is_text)).await?;
+    let outcome = wait(client, &args.name, args.timeout).await?;
     let result = outcome.outcome;
     if is_text {
         output.write(&crate::render::outcome(&outcome))?;
@@ -291,12 +292,8 @@ fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, V
     Ok(restore)
 }
 
-async fn wait(
-    client: &ApiClient,
-    name: &str,
-    timeout: Duration,
-    mut progress: ProgressLine,
-) -> Result<OutcomeDocument> {
+async fn wait(client: &ApiClient, name: &str, timeout: Duration) -> Result<OutcomeDocument> {
+    let progress = ProgressLine::start("waiting for the operator");
     let start = Instant::now();
     let namespace = &client.namespace;
     loop {

@@ -34,7 +34,7 @@ pub(crate) async fn run<W: Write>(
     args: &Selftest,
     output: &mut Output<W>,
 ) -> Result<u8> {
-    let model = match &args.like {
+    let model = match args.cluster.as_ref().or(args.like.as_ref()) {
         Some(name) => Some(client.find(Some(name)).await?),
         None => None,
     };

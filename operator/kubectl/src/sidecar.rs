@@ -17,7 +17,7 @@ use crate::limits::{
     API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS,
     SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS, SIDECAR_PROBE_PORT,
 };
-use crate::output::{Output, ProgressLine, yaml};
+use crate::output::{Output, note, yaml};
 use crate::resources::{Constraints, SMALL};
 
 /// The user of the node image.
@@ -108,7 +108,9 @@ pub(crate) async fn print<W: Write>(
         if args.pull_secrets || !may_inherit_pull_secrets(client).await {
             pod["imagePullSecrets"] = json!(pull_secrets);
         } else {
-            ProgressLine::new(true).show("note: the nodes use a pull secret; if the pod has none for their image, add --pull-secrets");
+            note(
+                "note: the nodes use a pull secret; if the pod has none for their image, add --pull-secrets",
+            );
         }
     }
     let patch = json!({"spec": {"template": {"spec": pod}}});

@@ -15,7 +15,8 @@ use crate::client::{ApiClient, apply, report, watch};
 use crate::cluster::owns_node;
 use crate::document::{BackupsDocument, ListDocument, PlanDocument, StatusDocument, WhyDocument};
 use crate::error::{Error, Result};
-use crate::output::{Output, ProgressLine};
+use crate::output::{Output, note};
+use crate::progress::ProgressLine;
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
@@ -77,7 +78,7 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         }
         Verb::Rewind(args) => rewind::run(client, &args, output).await.map(|()| 0),
         Verb::Cutover(args) => output
-            .document(&cutover::run(client, &args, output.format()).await?)
+            .document(&cutover::run(client, &args).await?)
             .map(|()| 0),
         Verb::Import(args) => output
             .document(&Box::pin(transfer::import(client, &args)).await?)
@@ -142,6 +143,7 @@ async fn write_report<W: Write>(
         operator_namespace: args.operator_namespace.clone(),
     };
     let now = Timestamp::now();
+    let _progress = ProgressLine::start("collecting objects and logs");
     let document = report::report(client, &cluster, &options, now, args.file.as_deref()).await?;
     output.document(&document)?;
     Ok(0)
@@ -161,9 +163,9 @@ async fn parse_request(
         Verb::Promote(args) => promote(client, args).await?,
         Verb::Recover(args) => recover(client, args).await?,
         Verb::Fence(args) => {
-            let cluster = cluster_of(client, &args.nodes).await?;
+            let (cluster, nodes) = cluster_and_nodes(client, args.nodes).await?;
             let request = Request::Fence {
-                nodes: args.nodes,
+                nodes,
                 stop_writes: args.stop_writes,
             };
             (Some(cluster), request, args.flags)
@@ -222,13 +224,36 @@ async fn parse_request(
 /// Resolves a node selection into a cluster and its nodes (`None` for all).
 async fn resolve_nodes(
     client: &ApiClient,
-    nodes: NodeSelection,
+    mut selection: NodeSelection,
 ) -> Result<(Option<String>, Option<Vec<String>>)> {
-    if nodes.all {
-        return Ok((nodes.cluster, None));
+    if !selection.all {
+        let (cluster, nodes) = cluster_and_nodes(client, selection.nodes).await?;
+        return Ok((Some(cluster), Some(nodes)));
     }
-    let cluster = cluster_of(client, &nodes.nodes).await?;
-    Ok((Some(cluster), Some(nodes.nodes)))
+    if selection.nodes.len() > 1 {
+        return Err(Error::Usage("--all takes a cluster, and no nodes".into()));
+    }
+    Ok((selection.nodes.pop().or(selection.cluster), None))
+}
+
+/// Splits the arguments `[CLUSTER] NODE...`. A cluster that is named like a node, such as `shard-1`,
+/// shows by the nodes' names, which begin with it.
+async fn cluster_and_nodes(
+    client: &ApiClient,
+    words: Vec<String>,
+) -> Result<(String, Vec<String>)> {
+    let (first, rest) = words.split_first().expect("clap requires one");
+    let is_prefix = rest
+        .first()
+        .is_some_and(|node| node.starts_with(&format!("{first}-")));
+    if !is_prefix && !first.contains('/') && request::cluster_of(&words[..1]).is_ok() {
+        return Ok((cluster_of(client, &words).await?, words));
+    }
+    if rest.is_empty() {
+        let problem = format!("no node is named: add pod names after {first:?}, such as db-1");
+        return Err(Error::Usage(problem));
+    }
+    Ok((first.clone(), rest.to_vec()))
 }
 
 /// The cluster that `nodes` belong to. The name alone does not tell: `db-eu-1` may be a node of the
@@ -323,10 +348,11 @@ async fn submit<W: Write>(
             | Request::ForcePromoteSite(_)
             | Request::Rejoin(_)
     );
-    let is_slow = matches!(request, Request::Backup { .. } | Request::Scrub(_));
     let before_write = |change: &Change| {
         if text && is_risky {
-            warn(change);
+            for warning in &change.notes {
+                note(&format!("warning: {warning}"));
+            }
         }
     };
     let mut applied = apply::write(client, cluster, request, flags.dry_run, before_write).await?;
@@ -338,8 +364,7 @@ async fn submit<W: Write>(
         // Print the request first, so that the user sees it while waiting.
         output.document(&applied.document)?;
     }
-    let progress = ProgressLine::new(text && is_slow);
-    let outcome = apply::wait(client, &applied, flags.timeout, progress).await?;
+    let outcome = apply::wait(client, &applied, flags.timeout).await?;
     let code = exit_code(outcome.outcome);
     if text {
         output.write(&crate::render::outcome(&outcome))?;
@@ -354,12 +379,5 @@ fn exit_code(outcome: OrderOutcome) -> u8 {
     match outcome {
         OrderOutcome::Done | OrderOutcome::Accepted => 0,
         OrderOutcome::Refused | OrderOutcome::Void => REFUSED,
-    }
-}
-
-/// Prints the consequences of a request before it is submitted. A closed standard error is ignored.
-fn warn(change: &Change) {
-    for note in &change.notes {
-        let _ = writeln!(std::io::stderr(), "warning: {note}");
     }
 }

@@ -56,8 +56,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         .first()
         .ok_or_else(|| Error::Unexpected("there is no synchronous standby".to_owned()))?;
     for args in [
-        &["fence", standby.as_str(), "--wait"][..],
-        &["unfence", "--all"],
+        &["fence", "db", standby.as_str(), "--wait"][..],
+        &["unfence", "db", "--all"],
     ] {
         plugin.text(&[args, &namespace_args].concat()).await?;
     }
@@ -69,8 +69,22 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     fixture.db.wait_until_ready(CLUSTER_READY_TIMEOUT).await?;
 
     expect_complete_report(env, &plugin).await?;
+
+    fixture.mark_fault();
+    for verb in ["hibernate", "wake"] {
+        let args = in_namespace(&[verb, "db", "--wait", "--timeout", "3m"]);
+        plugin.text(&args).await?;
+    }
+    let api = &env.cluster.api;
+    api.shell(&env.namespace, APPLY_AFTER_WAKE).await?;
+    fixture.wait_for_writes("woken by the plugin").await?;
     fixture.finish().await.map(drop)
 }
+
+/// Fails if the plugin still manages `spec.hibernated`.
+const APPLY_AFTER_WAKE: &str = r#"echo '{"apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+  "metadata": {"name": "db"}, "spec": {"hibernated": true}}' |
+  kubectl apply --server-side --field-manager=git --dry-run=server -f -"#;
 
 async fn expect_complete_report(env: &TestEnv, plugin: &Plugin) -> Result<()> {
     let file = env.cluster.layout.kubeconfig();

@@ -47,8 +47,8 @@ pub(crate) const EXPORT_BYTES: usize = 16 << 20;
 /// The most damaged parts that an export lists. It counts all of them.
 pub(crate) const EXPORT_SKIPPED_LISTED_MAX: usize = 10_000;
 
-/// The time between progress lines when standard error is not a terminal.
-pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+/// The time before the first progress line, and between the others.
+pub const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The most objects or blobs that a check requests in one round trip.
 pub(crate) const CHECK_REQUESTS: usize = 512;

@@ -15,7 +15,10 @@ use crate::limits::SELFTEST_HOSTS_MAX;
 #[derive(Debug, Args)]
 pub struct Selftest {
     /// Copy this cluster's interface, image, storage class, placement, resources, TLS mode and relay
-    /// settings, and run in its namespace.
+    /// settings, and run in its namespace. The cluster itself is not touched.
+    #[arg(conflicts_with_all = ["like", "interface"])]
+    pub cluster: Option<String>,
+    /// The same as CLUSTER.
     #[arg(long, value_name = "CLUSTER")]
     pub like: Option<String>,
     /// The protocol: etcd, which is the default, or zeo.
@@ -24,7 +27,7 @@ pub struct Selftest {
     /// The storage class of the scratch cluster.
     #[arg(long, value_name = "NAME")]
     pub storage_class: Option<String>,
-    /// The size of each volume. With --like, the default stands for that cluster's size, up to 20Gi.
+    /// The size of each volume. With CLUSTER, the default stands for that cluster's size, up to 20Gi.
     #[arg(long, value_parser = SizeParser, default_value = "1Gi", value_name = "QUANTITY")]
     pub storage_size: StorageSize,
     /// A Secret for pulling the node image.

@@ -54,3 +54,24 @@ fn data_loss_flags_require_each_other() {
     let without = ["x", "promote", "db", "db-3", "--loses-up-to", "9"];
     assert!(Arguments::try_parse_from(without).is_err());
 }
+
+#[test]
+fn every_verb_takes_the_cluster_first() {
+    for verb in Arguments::command().get_subcommands() {
+        let name = verb.get_name();
+        let first = verb.get_positionals().next().and_then(clap::Arg::get_help);
+        let first = first.map_or_default(ToString::to_string);
+        assert!(first.contains("cluster") || name == "completion", "{name}");
+    }
+}
+
+#[test]
+fn the_help_lists_every_verb_once_and_only_completion_under_other() {
+    let help = Arguments::command().render_help().to_string();
+    let (jobs, other) = help.split_once("Other:").expect("the last heading");
+    for verb in Arguments::command().get_subcommands() {
+        let name = verb.get_name();
+        let list = if name == "completion" { other } else { jobs };
+        assert_eq!(list.matches(&format!("\n  {name} ")).count(), 1, "{name}");
+    }
+}

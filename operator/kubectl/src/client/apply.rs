@@ -9,11 +9,12 @@ use standby_api::{OrderOutcome, OrderStatus, StandbyCluster};
 use tokio::time::{Instant, sleep};
 
 use super::ApiClient;
+use super::ownership::applier;
 use crate::cluster::full_name;
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
-use crate::output::ProgressLine;
+use crate::progress::ProgressLine;
 use crate::request::{self, Change, Progress, Request};
 
 /// A change that was applied, or would be without `--dry-run`.
@@ -44,7 +45,8 @@ pub async fn write(
         if let Request::Restart { pods, .. } = &mut request {
             *pods = client.pods(&current).await?;
         }
-        let change = request::change(&current, &request)?;
+        let mut change = request::change(&current, &request)?;
+        change.notes.extend(reverting_manifest(&current, &change));
         if !notified {
             before_write(&change);
             notified = true;
@@ -52,6 +54,10 @@ pub async fn write(
         let version = current.resource_version();
         let patch = change.patch(version.as_deref());
         let Some(patch) = patch else {
+            if !dry_run {
+                // An earlier run may have been stopped between its two patches.
+                client.disown(&current).await;
+            }
             return Ok(applied(&current, change, None, dry_run));
         };
         if dry_run || client.patch(&current, &patch).await?.is_some() {
@@ -60,6 +66,20 @@ pub async fn write(
         name = full_name(&current);
     }
     Err(Error::Conflict(name, limits::WRITE_ATTEMPTS))
+}
+
+/// A note for each field of `change` that an applied manifest sets too.
+fn reverting_manifest(cluster: &StandbyCluster, change: &Change) -> Vec<String> {
+    let annotations = change.annotations.keys();
+    let paths = annotations.map(|name| vec!["metadata", "annotations", name]);
+    let paths = paths.chain(change.hibernated.map(|_| vec!["spec", "hibernated"]));
+    let note = |path: Vec<&str>| {
+        let (tool, field) = (applier(cluster, &path)?, path.join("."));
+        Some(format!(
+            "the manifest that {tool} applies sets {field}, so its next apply undoes this"
+        ))
+    };
+    paths.filter_map(note).collect()
 }
 
 fn applied(
@@ -93,8 +113,8 @@ pub async fn wait(
     client: &ApiClient,
     applied: &Applied,
     timeout: Duration,
-    mut progress: ProgressLine,
 ) -> Result<OutcomeDocument> {
+    let progress = ProgressLine::start("waiting for the operator");
     let start = Instant::now();
     let namespace = &applied.namespace;
     let name = &applied.name;

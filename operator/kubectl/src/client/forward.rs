@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
+use crate::progress::ProgressLine;
 
 /// How to run kubectl against the API server that the plugin uses.
 #[derive(Clone, Debug)]
@@ -85,6 +86,7 @@ impl Kubectl {
             .kill_on_drop(true)
             .spawn()
             .map_err(|error| failed(format!("cannot run kubectl: {error}")))?;
+        let _progress = ProgressLine::start(format!("opening a port forward to {pod}"));
         let address = tokio::time::timeout(ms(limits::PORT_FORWARD_MS), listening(&mut process))
             .await
             .map_err(|_| {

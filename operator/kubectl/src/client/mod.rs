@@ -5,6 +5,7 @@ pub mod apply;
 pub mod connect;
 pub mod forward;
 mod kubeconfig;
+mod ownership;
 mod proxy;
 pub mod report;
 pub mod watch;
@@ -32,6 +33,7 @@ use crate::cluster::full_name;
 use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
+use crate::progress::ProgressLine;
 use crate::request::PodIdentity;
 
 /// The field manager of every patch.
@@ -112,6 +114,7 @@ pub(crate) async fn with_timeout<T>(
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T> {
     let what = api_call.describe();
+    let _progress = ProgressLine::start(format!("waiting for the API server: {what}"));
     let call = call.map_err(|error| api_call.explain(error));
     match tokio::time::timeout(ms(limit_ms), call).await {
         Ok(done) => done,
@@ -246,8 +249,20 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// Applies a merge patch. Returns `None` on a conflict.
+    /// Applies a merge patch, and leaves its fields to the user's manifest. Returns `None` on a conflict.
     pub async fn patch(
+        &self,
+        cluster: &StandbyCluster,
+        patch: &Value,
+    ) -> Result<Option<StandbyCluster>> {
+        let written = self.merge(cluster, patch).await?;
+        if let Some(written) = &written {
+            self.disown(written).await;
+        }
+        Ok(written)
+    }
+
+    async fn merge(
         &self,
         cluster: &StandbyCluster,
         patch: &Value,

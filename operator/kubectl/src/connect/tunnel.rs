@@ -18,7 +18,7 @@ use crate::client::forward::Forward;
 use crate::cluster::{full_name, no_primary};
 use crate::error::{Error, Result};
 use crate::limits::{CONNECT_CLIENTS_MAX, CONNECT_DRAIN_MS, CONNECT_HOLD_MS, CONNECT_POLL_MS, ms};
-use crate::output::ProgressLine;
+use crate::output::note;
 
 /// A single node keeps its name and role when it moves, so the host is a part of its identity.
 #[derive(Clone, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl<'a> Tunnel<'a> {
     async fn next_primary(&self) -> Result<Option<Primary>> {
         let namespace = self.cluster.namespace().unwrap_or_default();
         let name = self.cluster.name_any();
-        let mut log = ProgressLine::new(true);
+        let mut log = Log::default();
         loop {
             sleep(ms(CONNECT_POLL_MS)).await;
             match self.api.get(&namespace, &name).await {
@@ -124,7 +124,7 @@ impl<'a> Tunnel<'a> {
         mut ready: Option<Forward>,
         clients: &mut JoinSet<io::Result<()>>,
     ) -> Infallible {
-        let mut log = ProgressLine::new(true);
+        let mut log = Log::default();
         loop {
             let mut forward = match ready.take() {
                 Some(forward) => forward,
@@ -162,7 +162,7 @@ impl<'a> Tunnel<'a> {
         }
     }
 
-    async fn retry_forward(&self, log: &mut ProgressLine) -> Forward {
+    async fn retry_forward(&self, log: &mut Log) -> Forward {
         loop {
             match self.forward().await {
                 Ok(forward) => return forward,
@@ -179,5 +179,18 @@ impl<'a> Tunnel<'a> {
         let namespace = cluster.namespace().unwrap_or_default();
         let port = cluster.spec.interface.profile().read_write_port;
         kubectl.forward(&namespace, &primary.pod, port).await
+    }
+}
+
+/// Prints lines to standard error, without repeating the last one.
+#[derive(Default)]
+struct Log(String);
+
+impl Log {
+    fn show(&mut self, text: &str) {
+        if self.0 != text {
+            text.clone_into(&mut self.0);
+            note(text);
+        }
     }
 }

@@ -17,12 +17,11 @@ use crate::client::ApiClient;
 use crate::cluster::{condition, full_name};
 use crate::error::{Error, Result};
 use crate::limits::{CUTOVER_ABORT_MS, CUTOVER_POLL_MS, WRITE_ATTEMPTS, ms};
-use crate::output::ProgressLine;
+use crate::progress::ProgressLine;
 
 pub(super) struct Steps<'a> {
     client: &'a ApiClient,
     args: &'a Cutover,
-    progress: ProgressLine,
     /// As last read.
     cluster: Box<StandbyCluster>,
     /// The token of the freeze that this command has requested or continues.
@@ -30,17 +29,12 @@ pub(super) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    pub(super) async fn begin(
-        client: &'a ApiClient,
-        args: &'a Cutover,
-        progress: ProgressLine,
-    ) -> Result<Self> {
+    pub(super) async fn begin(client: &'a ApiClient, args: &'a Cutover) -> Result<Self> {
         let cluster = Box::new(client.find(args.cluster.as_deref()).await?);
         let name = full_name(&cluster);
         let mut steps = Self {
             client,
             args,
-            progress,
             cluster,
             freeze: None,
         };
@@ -136,6 +130,7 @@ impl<'a> Steps<'a> {
             CutoverStep::Abort | CutoverStep::Cancel => ms(CUTOVER_ABORT_MS),
             _ => self.args.timeout,
         };
+        let progress = ProgressLine::start(step.to_string());
         let start = Instant::now();
         loop {
             sleep(ms(CUTOVER_POLL_MS)).await;
@@ -153,7 +148,7 @@ impl<'a> Steps<'a> {
                     }
                 },
             };
-            self.progress.show(&format!("{step}: {last}"));
+            progress.show(&format!("{step}: {last}"));
             if start.elapsed() >= timeout {
                 let what = format!("{}: {step}", full_name(&self.cluster));
                 let seconds = timeout.as_secs();

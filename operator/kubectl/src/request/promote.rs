@@ -141,12 +141,7 @@ pub fn command(cluster: &str, option: &OptionStatus) -> Option<String> {
     let node = option.node.as_deref();
     let arguments = match (option.action.as_str(), node) {
         (ACTION_PROMOTE, Some(node)) => format!("promote {cluster} {node}"),
-        (ACTION_UNFENCE, Some(node)) => {
-            let namespace = cluster
-                .split_once('/')
-                .map_or("", |(namespace, _)| namespace);
-            format!("unfence {node} -n {namespace}")
-        }
+        (ACTION_UNFENCE, Some(node)) => format!("unfence {cluster} {node}"),
         (ACTION_LOSS, Some(node)) => {
             let index = option.loses_up_to.map(|index| index.to_string());
             format!(

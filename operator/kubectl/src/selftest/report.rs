@@ -11,7 +11,8 @@ use standby_api::StandbyCluster;
 use crate::cli::Format;
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::output::{Output, ProgressLine};
+use crate::output::{Output, note};
+use crate::progress::ProgressLine;
 use crate::render::Render;
 use crate::text::one_line;
 
@@ -177,6 +178,8 @@ impl Render for SelftestDocument {
 pub(super) struct Report<'a, W> {
     document: SelftestDocument,
     output: &'a mut Output<W>,
+    /// The wait for the next finding.
+    progress: Option<ProgressLine>,
 }
 
 impl<'a, W: Write> Report<'a, W> {
@@ -186,7 +189,11 @@ impl<'a, W: Write> Report<'a, W> {
             ok: true,
             checks: Vec::new(),
         };
-        Self { document, output }
+        Self {
+            document,
+            output,
+            progress: None,
+        }
     }
 
     /// Returns `false` if the check has failed.
@@ -198,6 +205,9 @@ impl<'a, W: Write> Report<'a, W> {
         if let Some(remedy) = &finding.remedy {
             self.print(&format!("{:25}remedy: {remedy}", ""))?;
         }
+        self.progress = Some(ProgressLine::start(format!(
+            "running the check after {check}"
+        )));
         let is_ok = finding.outcome != Outcome::Failed;
         self.document.ok &= is_ok;
         self.document.checks.push(Row { name, finding });
@@ -225,7 +235,7 @@ impl<'a, W: Write> Report<'a, W> {
         if self.output.format() == Format::Text {
             return self.output.write(&(one_line(line) + "\n"));
         }
-        ProgressLine::new(true).show(line);
+        note(line);
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use crate::client::ApiClient;
 use crate::cluster::full_name;
 use crate::document::Header;
 use crate::error::Result;
+use crate::progress::ProgressLine;
 use crate::render::Render;
 
 /// Output of these verbs.
@@ -109,6 +110,7 @@ pub(crate) async fn pack(
         days: args.options.days.or(keep_days.try_into().ok()),
         ..args.options
     };
+    let _progress = ProgressLine::start("packing");
     let report = target
         .session(api, async |client| zeo::pack(client, &options).await)
         .await?;
@@ -126,6 +128,7 @@ pub(crate) async fn pack(
 
 pub(crate) async fn end_import(api: &ApiClient, cluster: &str) -> Result<Document<ImportEnded>> {
     let target = Target::find(api, cluster, false).await?;
+    let _progress = ProgressLine::start("ending the import");
     let changed = target.session(api, zeo::end_import).await?;
     let text = if changed {
         "the import is abandoned; commits and packs are accepted again"

@@ -12,7 +12,6 @@ use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest, CutoverStep};
 use standby_kubectl::cli::Cutover;
 use standby_kubectl::cutover::{CutoverDocument, perform};
 use standby_kubectl::error::Result;
-use standby_kubectl::output::ProgressLine;
 use tokio::time::sleep;
 
 use crate::fixtures::healthy;
@@ -93,16 +92,8 @@ async fn interact(server: &Server, answers: &[bool]) -> Result<CutoverDocument> 
         Some(answer) => *answer,
         None => pending().await,
     };
-    let progress = ProgressLine::new(false);
     let interrupt = sleep(Duration::from_mins(1));
-    Box::pin(perform(
-        &server.client(),
-        &args,
-        progress,
-        confirm,
-        interrupt,
-    ))
-    .await
+    Box::pin(perform(&server.client(), &args, confirm, interrupt)).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -226,19 +217,11 @@ async fn forced_cutover_names_the_loss_and_needs_a_yes() {
     };
     for (answer, expected) in [(false, &[][..]), (true, &[Force])] {
         let server = following(&[]);
-        let progress = ProgressLine::new(false);
         let confirm = async |question: &str| {
             assert!(question.contains("has revision 7") && question.contains("at revision 9"));
             answer
         };
-        let result = Box::pin(perform(
-            &server.client(),
-            &args,
-            progress,
-            confirm,
-            pending(),
-        ))
-        .await;
+        let result = Box::pin(perform(&server.client(), &args, confirm, pending())).await;
         assert_eq!((result.is_ok(), &steps(&server)[..]), (answer, expected));
     }
 }

@@ -9,6 +9,7 @@ mod fixtures;
 mod kubeconfig;
 mod operator;
 mod output;
+mod ownership;
 mod report;
 mod rewind;
 mod scrubs;

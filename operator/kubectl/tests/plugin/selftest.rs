@@ -70,6 +70,7 @@ async fn like_copies_nothing_that_leads_to_the_originals_data_or_clients() {
 async fn an_explicit_size_wins_over_like_even_if_it_equals_the_default() {
     for (command, size) in [
         ("selftest", "1Gi"),
+        ("selftest db", "8Gi"),
         ("selftest --like db", "8Gi"),
         ("selftest --like db --storage-size 1Gi", "1Gi"),
     ] {

@@ -269,6 +269,39 @@ async fn cluster_is_derived_from_node_names() {
 }
 
 #[tokio::test]
+async fn the_cluster_may_precede_nodes_and_all() {
+    let mut shard = healthy();
+    shard["metadata"]["name"] = json!("shard-1");
+    shard["metadata"]["annotations"] = json!({"standby.dev/fence": "shard-1-2"});
+    let server = Server::with(&[healthy(), shard, in_other_namespace()]);
+    for (line, expected) in [
+        ("fence db db-3", "shop/db"),
+        ("fence bank/db db-3", "bank/db"),
+        ("unfence db-1 db-3", "shop/db"),
+        ("unfence db --all", "shop/db"),
+        ("unfence shard-1 shard-1-2", "shop/shard-1"),
+        ("unfence shard-1-2", "shop/shard-1"),
+        ("restart shard-1 --all", "shop/shard-1"),
+        ("restart --all bank/db", "bank/db"),
+        ("restart --all --cluster db", "shop/db"),
+    ] {
+        let change = json_of(&server, &format!("{line} --dry-run -o json")).await;
+        let [namespace, name] = ["namespace", "name"].map(|key| change[key].as_str().unwrap());
+        assert_eq!(format!("{namespace}/{name}"), expected, "{line}");
+    }
+    for (line, code) in [
+        ("restart db", 2),
+        ("fence bank/db", 2),
+        ("restart db db-1 --all", 2),
+        ("restart db-1 --all", 3),
+        ("fence db shard-1-2", 3),
+    ] {
+        assert_eq!(error(&server, line).await.exit_code(), code, "{line}");
+    }
+    assert!(server.patches().is_empty());
+}
+
+#[tokio::test]
 async fn restart_names_pods_by_uid() {
     let server = Server::with(&[healthy()]);
     server.with_state(|state| {
