@@ -143,6 +143,11 @@ spec:
   image: registry.example.org/standby-node:0.10.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
+  inheritedMetadata:
+    labels:
+      app.kubernetes.io/part-of: shop
+    annotations:
+      example.org/owner: payments
   podMetadata:
     labels:
       team: shop

@@ -23,7 +23,7 @@ pub use self::network::{
     NetworkPolicyOptions, NetworkSource, Relay, RelayFallback, RelayMode, ServiceOptions,
     ServiceTemplate, ServiceType,
 };
-pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources};
+pub use self::pods::{Deletion, ImagePullPolicy, Metadata, Resources};
 pub use self::spec::{StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
 

@@ -31,7 +31,7 @@ mod zeo;
 pub use cluster::{
     Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
     FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
-    NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay,
+    Metadata, NetworkPolicyOptions, NetworkSource, PasswordSecret, Preference, Reads, Relay,
     RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions, ServiceTemplate,
     ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
 };

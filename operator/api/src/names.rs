@@ -42,6 +42,8 @@ pub const ANNOTATION_BOOTSTRAP: &str = "standby.dev/bootstrap";
 pub const ANNOTATION_STORAGE_CLASS: &str = "standby.dev/storage-class";
 /// Pod annotation: hash of the spec fields that affect the pod, used to detect outdated pods.
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
+/// Annotation: the keys that an object has from `spec.inheritedMetadata`, as JSON.
+pub const ANNOTATION_INHERITED: &str = "standby.dev/inherited";
 /// Pod annotation: the volume whose node affinity the pod carries.
 pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
 /// Pod and PVC annotation: the number of hosts that appeared able to run the node when the object

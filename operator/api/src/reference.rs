@@ -53,6 +53,7 @@ const SPEC_SECTIONS: [(&str, &[&str]); 12] = [
             "image",
             "imagePullPolicy",
             "imagePullSecrets",
+            "inheritedMetadata",
             "podMetadata",
             "podTemplate",
         ],

@@ -105,7 +105,7 @@ pub struct ServiceTemplate {
     /// of every host. LoadBalancer: also through a load balancer, which must pass TLS through.
     #[serde(default, rename = "type")]
     pub type_: ServiceType,
-    /// Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+    /// Additional labels. The operator's own keys are reserved.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub labels: BTreeMap<String, String>,

@@ -45,16 +45,15 @@ pub enum ImagePullPolicy {
     Never,
 }
 
-/// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
-/// reserved.
+/// Extra labels and annotations.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-pub struct PodMetadata {
-    /// Labels added to every pod.
+pub struct Metadata {
+    /// Additional labels.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::label_map")]
     pub labels: BTreeMap<String, String>,
-    /// Annotations added to every pod.
+    /// Additional annotations.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "crate::schemas::annotation_map")]
     pub annotations: BTreeMap<String, String>,

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance,
-    NetworkPolicyOptions, PodMetadata, Reads, Relay, Resources, ServiceOptions, Tls,
+    Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance, Metadata,
+    NetworkPolicyOptions, Reads, Relay, Resources, ServiceOptions, Tls,
 };
 use crate::backup::{Backup, Bootstrap};
 use crate::group::ReplicaGroup;
@@ -241,10 +241,14 @@ pub struct StandbyClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     pub image_pull_secrets: Vec<String>,
-    /// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
-    /// reserved.
+    /// Labels and annotations for every object of the cluster, including pods, PVCs and Secrets. A
+    /// change restarts no node. The operator's own keys are reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_metadata: Option<Box<Metadata>>,
+    /// Labels and annotations for the pods, which override inheritedMetadata. A change replaces the
+    /// pods. The operator's own keys are reserved.
     #[serde(default)]
-    pub pod_metadata: PodMetadata,
+    pub pod_metadata: Metadata,
     /// An overlay for the pods, in the form {spec: POD SPEC}. Lists are merged as in a strategic
     /// merge patch, and the node's container is named node. The operator refuses unknown fields and
     /// those that it owns.
@@ -299,7 +303,8 @@ impl StandbyClusterSpec {
             image: None,
             image_pull_policy: None,
             image_pull_secrets: Vec::new(),
-            pod_metadata: PodMetadata::default(),
+            inherited_metadata: None,
+            pod_metadata: Metadata::default(),
             pod_template: None,
             etcd: EtcdOptions::default(),
             zeo: None,

@@ -169,7 +169,13 @@ impl Reconciler {
             self.upgrade.status = rollout.upgrade;
         }
         self.upgrade.soak = context.settings.rollout_soak;
+        let before = self.spec.cluster().cloned();
         self.spec.load(resource, decode_error, context);
+        if let (Some(before), Some(after)) = (before, self.spec.cluster())
+            && before.inherited != after.inherited
+        {
+            self.invalidate_endpoints();
+        }
         self.apply_admission();
     }
 

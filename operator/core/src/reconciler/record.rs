@@ -6,6 +6,7 @@ use standby_api::{ConsentKind, DataLoss, SpecError, StandbyView};
 use standby_core::{View, ViewChange, ViewError};
 
 use crate::model::{Precondition, Recorded, check_record};
+use crate::resources::inherited;
 use crate::resources::view::{self, merge_losses, set_losses};
 use crate::spec::sites::Closure;
 use crate::spec::validate::ValidatedCluster;
@@ -173,9 +174,11 @@ pub fn prepare_write(
         _ => {}
     }
     set_losses(&mut desired, &merge_losses(known, &new_losses));
-    let write = match current {
-        Some(current) => ViewWrite::Replace(Box::new(update(current, desired))),
-        None => ViewWrite::Create(Box::new(desired)),
+    let write = if let Some(current) = current {
+        ViewWrite::Replace(Box::new(update(current, desired)))
+    } else {
+        inherited::add(cluster, &mut desired.metadata);
+        ViewWrite::Create(Box::new(desired))
     };
     Ok((write, change))
 }

@@ -21,10 +21,11 @@ use standby_api::{names, site};
 
 use self::command::Command;
 use super::meta::LABEL_COMPONENT;
-use super::{limits, meta, network_policy, pod, pvc, secret};
+use super::{inherited, limits, meta, network_policy, pod, pvc, secret};
 use crate::limits::LEVEL_MIN;
 use crate::spec::backup::Archive;
 use crate::spec::last_healthy::Revision;
+use crate::spec::metadata::is_reserved;
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the only container of these pods.
@@ -428,7 +429,7 @@ fn objects(
     // A node's metadata has the user's, and the opt-outs from service meshes.
     let node = healthy_node(cluster).metadata;
     let mut pod_labels = node.labels.unwrap_or_default();
-    pod_labels.retain(|key, _| !key.starts_with("app.kubernetes.io/"));
+    pod_labels.retain(|key, _| !(key.starts_with("app.kubernetes.io/") && is_reserved(key)));
     pod_labels.remove(names::LABEL_INSTANCE);
     let mut annotations = node.annotations.unwrap_or_default();
     annotations.remove(names::ANNOTATION_BUILT_FROM);
@@ -464,6 +465,12 @@ fn objects(
     // The probes are added after the hash, so that an operator upgrade interrupts no restore.
     spec.containers[0].liveness_probe = Some(nominal_probe());
     spec.containers[0].readiness_probe = Some(nominal_probe());
+    let volumes = spec.volumes.iter_mut().flatten();
+    for pvc in
+        volumes.filter_map(|volume| volume.ephemeral.as_mut()?.volume_claim_template.as_mut())
+    {
+        inherited::add(cluster, pvc.metadata.get_or_insert_default());
+    }
     pod_labels.extend(labels(cluster));
     let mut metadata = meta::owned(cluster, task.pod_name(&cluster.name), pod_labels);
     metadata.annotations = Some(annotations);

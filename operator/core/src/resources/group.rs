@@ -4,6 +4,7 @@ use k8s_openapi::api::core::v1::Service;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use standby_api::Metadata;
 
 use super::endpoint_slice::{self, Family, Target};
 use super::service::{self, Access};
@@ -21,6 +22,8 @@ pub struct GroupObjects {
     pub budget: Option<PodDisruptionBudget>,
     /// `Candidate` groups have none: the cluster's policy covers them.
     pub policy: Option<NetworkPolicy>,
+    /// What all of them get when they are written.
+    pub inherited: Metadata,
 }
 
 /// Builds the objects of `group`, whose Service routes to `serving`.
@@ -37,5 +40,6 @@ pub fn group_objects(
         slices: families.iter().map(slice).collect(),
         budget: min_available.map(|pods| pdb::pod_disruption_budget(group, pods)),
         policy: network_policy::network_policy(group).filter(|_| group.never_promoted),
+        inherited: group.inherited.clone(),
     }
 }

@@ -9,6 +9,7 @@ pub mod endpoints;
 pub mod expiry;
 pub mod feed;
 pub mod group;
+pub mod inherited;
 pub mod limits;
 pub mod meta;
 pub mod network_policy;

@@ -189,11 +189,13 @@ fn pod_metadata(cluster: &ValidatedCluster, relay: &Relay) -> ObjectMeta {
     let mut annotations =
         pod::without_mesh(&relay.labels, &relay.annotations, &pod::MESH_ANNOTATIONS);
     annotations.extend(relay.annotations.clone());
-    ObjectMeta {
+    let mut metadata = ObjectMeta {
         labels: Some(labels),
         annotations: Some(annotations),
         ..ObjectMeta::default()
-    }
+    };
+    super::inherited::add(cluster, &mut metadata);
+    metadata
 }
 
 /// Takes the image and the restrictions from a node's pod. The relay runs on every host, because a

@@ -8,9 +8,6 @@ use standby_api::{Interface, names};
 use crate::spec::policy::WindowError;
 use crate::spec::quantity;
 
-/// Label and annotation keys with these prefixes are reserved for the operator.
-const RESERVED_PREFIXES: [&str; 2] = ["standby.dev/", "app.kubernetes.io/"];
-
 /// No container starts in less memory.
 const MEMORY_LIMIT_MIN_BYTES: u64 = 4 << 20;
 
@@ -116,9 +113,7 @@ pub enum Invalid {
         problem: WindowError,
     },
     /// A label or annotation key is reserved for the operator.
-    #[error(
-        "{field}: {key:?} is set by the operator: choose a key outside standby.dev and app.kubernetes.io"
-    )]
+    #[error("{field}: {key:?} is set by the operator: choose another key, outside standby.dev")]
     Reserved {
         /// The field's path.
         field: &'static str,
@@ -258,21 +253,6 @@ pub(super) fn or_error(
         });
     }
     value
-}
-
-/// Appends an error for each key of `map` that is reserved for the operator.
-pub(super) fn check_reserved(
-    errors: &mut Vec<Invalid>,
-    field: &'static str,
-    map: &BTreeMap<String, String>,
-) {
-    let is_reserved = |key: &&String| {
-        RESERVED_PREFIXES
-            .iter()
-            .any(|prefix| key.starts_with(prefix))
-    };
-    let reserved = map.keys().filter(is_reserved).cloned();
-    errors.extend(reserved.map(|key| Invalid::Reserved { field, key }));
 }
 
 /// All validation errors of a resource.

@@ -6,12 +6,13 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use standby_api::{
-    Client, EtcdOptions, HealthyPodSpec, ImagePullPolicy, Interface, Placement, PodMetadata, Reads,
+    Client, EtcdOptions, HealthyPodSpec, ImagePullPolicy, Interface, Metadata, Placement, Reads,
     Resources, StandbyClusterSpec, Tls, ZeoOptions,
 };
 
 use super::interface::{self, InterfaceOptions};
-use super::invalid::{Invalid, check_memory_limit, check_reserved, is_unusable_memory_limit};
+use super::invalid::{Invalid, check_memory_limit, is_unusable_memory_limit};
+use super::metadata::check_reserved;
 use super::pod_template::{self, PodTemplate};
 use super::requirements::{requests_above_limits, requirements};
 use super::scheduling::{self, Scheduling};
@@ -35,7 +36,7 @@ pub struct PodSettings {
     pub placement: Placement,
     /// Additional labels and annotations.
     #[serde(rename = "podMetadata")]
-    pub metadata: PodMetadata,
+    pub metadata: Metadata,
     /// How linearizable reads are confirmed (V5).
     pub reads: Reads,
     /// The TLS of the client port, without the extra names, which affect only certificates.

@@ -9,7 +9,8 @@ use standby_api::{Client, RelayFallback, RelayMode, Resources, StandbyClusterSpe
 
 use super::embedded::{self, members};
 use super::groups;
-use super::invalid::{Invalid, check_memory_limit, check_reserved};
+use super::invalid::{Invalid, check_memory_limit};
+use super::metadata::check_reserved;
 use super::requirements::{requests_above_limits, requirements};
 
 /// The name of the relay's container.

@@ -2,7 +2,8 @@
 
 use standby_api::{Client, Interface, NetworkSource, ServiceTemplate, StandbyClusterSpec};
 
-use super::invalid::{Invalid, check_reserved};
+use super::invalid::Invalid;
+use super::metadata::check_reserved;
 use super::sites::is_cidr;
 use super::validated::ValidatedCluster;
 

@@ -20,7 +20,7 @@ use super::certificates::{self, Certificates};
 use super::invalid::{check_range, or_error};
 use super::pod_settings::PodSettings;
 use super::sites::{self, Sites};
-use super::{backup, groups, quantity, relay, scrub, services};
+use super::{backup, groups, metadata, quantity, relay, scrub, services};
 use crate::spec::policy::{Limit, Policy, Window};
 
 /// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
@@ -128,6 +128,7 @@ impl Validator {
                 cluster_domain: settings.cluster_domain.clone(),
                 revocation: None,
             },
+            inherited: metadata::inherited(spec, &mut self.0),
             services: services::validate(spec, &mut self.0),
             relay: (spec.relay.as_ref()).map(|given| relay::validate(given, spec, &mut self.0)),
             backups: backup::validate(&name, spec, &mut self.0),

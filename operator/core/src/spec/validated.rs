@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::profile::Profile;
-use standby_api::{Durability, FailoverMode, Interface, NetworkPolicyOptions, Resources};
+use standby_api::{Durability, FailoverMode, Interface, Metadata, NetworkPolicyOptions, Resources};
 use standby_core::{ClusterId, Micros};
 
 use super::backup::Backups;
@@ -156,6 +156,8 @@ pub struct ValidatedCluster {
     pub certificates: Certificates,
     /// Whether the read-only Service may route to the synchronous standby.
     pub read_only_from_synchronous: bool,
+    /// The labels and annotations of every object. They are not part of the pod hash.
+    pub inherited: Metadata,
     /// The type and metadata of the Services.
     pub services: Services,
     /// The per-host relay, if the spec asks for it.

@@ -25,11 +25,14 @@ fn with_every_lane() -> Driver {
     with_relay(&json!({}))
 }
 
+fn spec_with_relay(relay: &serde_json::Value) -> serde_json::Value {
+    json!({"storage": {"size": "1Gi"}, "relay": relay, "replicaGroups": [{"name": "eu"}],
+        "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}}})
+}
+
 fn with_relay(relay: &serde_json::Value) -> Driver {
-    let spec = json!({"storage": {"size": "1Gi"}, "relay": relay, "replicaGroups": [{"name": "eu"}],
-        "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}}});
     let mut driver = Driver::without_spec();
-    let object = resource("c0ffee", &spec);
+    let object = resource("c0ffee", &spec_with_relay(relay));
     driver.load(&object, None);
     let cluster = driver
         .operator
@@ -83,6 +86,19 @@ fn a_running_batch_blocks_only_its_own_lane() {
         driver.operator.advance(RETRY_MIN_MS);
         assert_eq!(lanes(&schedule(driver, &[])), [lane]);
     }
+}
+
+#[test]
+fn changed_inherited_metadata_rewrites_routes_and_groups_at_once() {
+    let driver = &mut with_every_lane();
+    let first = schedule(driver, &[]).batches;
+    finish(driver, first, &Ok(()));
+    let mut spec = spec_with_relay(&json!({}));
+    spec["inheritedMetadata"] = json!({"labels": {"team": "shop"}});
+    driver.load(&resource("c0ffee", &spec), None);
+    let mut written = lanes(&schedule(driver, &[]));
+    written.dedup();
+    assert_eq!(written, ALL[..4]);
 }
 
 #[test]

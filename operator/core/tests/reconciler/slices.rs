@@ -1,11 +1,13 @@
 //! The read-write slice of each address family, and refusals to write it.
 
+use serde_json::json;
 use standby_api::reasons::EventReason;
 use standby_operator_core::model::Event;
 use standby_operator_core::reconciler::{ApiFailure, Effect, FailureKind, Input};
 use standby_operator_core::resources::endpoint_slice::Family;
 
 use super::driver::{Driver, failure};
+use crate::simulation::operator::{resource, valid_spec};
 use crate::support::{ObservationExt, healthy_view};
 
 /// The family and address of each slice that the last pass wrote.
@@ -74,4 +76,16 @@ fn cluster_is_unavailable_while_its_slice_is_refused() {
     assert_eq!(available(&mut driver), "ObjectRefused");
     driver.send(Input::EndpointWritten(Family::V4, Ok(Some("7".into()))));
     assert_eq!(available(&mut driver), "AcceptsWrites");
+}
+
+#[test]
+fn changed_inherited_metadata_rewrites_the_slice_at_once() {
+    let mut driver = Driver::steady();
+    let mut spec = valid_spec();
+    for (metadata, count) in [(json!({}), 0), (json!({"labels": {"team": "shop"}}), 1)] {
+        spec["inheritedMetadata"] = metadata;
+        driver.load(&resource("c0ffee", &spec), None);
+        driver.start();
+        assert_eq!(writes(&driver).len(), count);
+    }
 }

@@ -3,6 +3,7 @@
 mod default_deny;
 mod etcd;
 mod groups;
+mod inherited;
 mod network;
 mod objects;
 mod pki;

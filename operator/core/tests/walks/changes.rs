@@ -138,6 +138,10 @@ impl Change {
                 "backup": {"store": {"url": "s3://backups/db", "credentialsSecret": {"name": "s3"}}},
                 "deletionProtection": true,
                 "formatLevel": 2,
+                "inheritedMetadata": {
+                    "labels": {"app.kubernetes.io/part-of": "shop"},
+                    "annotations": {"example.org/owner": "shop"},
+                },
                 "maintenance": {"wave": 1},
                 "networkPolicy": {"egress": true},
                 "relay": {"fallback": "Direct", "resources": {"requests": {"cpu": "250m"}}},
@@ -146,7 +150,10 @@ impl Change {
                 "storage": {"deletionPolicy": "Delete"},
                 "tls": {"extraNames": ["db.example.org"]},
             }),
-            Invalid => json!({"podTemplate": {"spec": {"unknownField": true}}}),
+            Invalid => json!({
+                "inheritedMetadata": {"labels": {"team": "not a label"}},
+                "podTemplate": {"spec": {"unknownField": true}},
+            }),
             MistypedTimeZone => json!({"maintenance": {"windows": [
                 {"schedule": "0 3 * * 6", "durationMinutes": 60, "timeZone": MISTYPED},
             ]}}),

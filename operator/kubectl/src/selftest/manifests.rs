@@ -58,8 +58,9 @@ const COPIED_OF_POD: [&str; 10] = [
     "topologySpreadConstraints",
 ];
 /// The settings that can affect a failover, and that `--like` copies in part or not at all.
-const NOT_COPIED: [&str; 7] = [
+const NOT_COPIED: [&str; 8] = [
     "/failover/preference",
+    "/inheritedMetadata",
     "/networkPolicy/clientsFrom",
     "/podMetadata/labels",
     "/podTemplate/metadata",

@@ -24,7 +24,7 @@ use tracing::{info, warn};
 use super::objects::{Object, apply_own, create, exactly, ignore_gone};
 use super::pki::ApplyOutcome;
 use super::services::apply_service;
-use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
+use super::{StepError, feed, finalizers, inherit, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
 use crate::controller::observe::record_eligible_hosts;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
@@ -41,6 +41,8 @@ pub async fn objects(
     // Without the finalizer, deleting the cluster would garbage-collect its volumes regardless of
     // the deletion policy.
     add_finalizer(context, cluster).await?;
+    // A renewal rewrites a Secret's list of inherited keys, so those that left the spec must go before.
+    let inherited = Box::pin(inherit::update_all(context, cluster, pods)).await;
     // Certificates come first because pods cannot start without them.
     let certificates = pki::ensure_all(context, cluster, pods).await;
     let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
@@ -60,6 +62,7 @@ pub async fn objects(
         None => remove::<NetworkPolicy>(context, cluster).await,
     });
     outcome.check(user_secrets::check(context, cluster).await);
+    outcome.check(inherited);
     pods::mark_evictable(context, cluster).await;
     Ok(outcome)
 }

@@ -56,6 +56,21 @@ pub(super) async fn secrets(
     if !are_orphans {
         return Ok(());
     }
+    let mut all = leaf_names(cluster, pods);
+    if !cluster.retains() {
+        all.extend(authority_names(cluster));
+    }
+    for name in all {
+        let found = read(context, cluster, &name).await?;
+        if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
+            own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The Secrets of the cluster's certificates, with the operator's last.
+pub(super) fn leaf_names(cluster: &ValidatedCluster, pods: &[String]) -> Vec<String> {
     let mut all: Vec<String> = pods.iter().map(|pod| secret::node_name(pod)).collect();
     let sites = cluster.sites.listed();
     all.extend(
@@ -74,16 +89,7 @@ pub(super) async fn secrets(
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),
     ]);
-    if !cluster.retains() {
-        all.extend(authority_names(cluster));
-    }
-    for name in all {
-        let found = read(context, cluster, &name).await?;
-        if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
-            own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
-        }
-    }
-    Ok(())
+    all
 }
 
 /// Removes the cluster from the owners of its CAs, so that they outlive it.
@@ -111,7 +117,7 @@ pub(super) async fn retain_authorities(
 }
 
 /// The Secrets of the feed CA and of the cluster's CA.
-fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
+pub(super) fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
     [secret::feed_authority_name, secret::authority_name].map(|name| name(&cluster.name))
 }
 
@@ -143,7 +149,7 @@ async fn own<K: Object>(
     patch::<K>(context, cluster, "adopt", name, metadata).await
 }
 
-async fn patch<K: Object>(
+pub(super) async fn patch<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     verb: &str,

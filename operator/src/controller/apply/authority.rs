@@ -14,8 +14,8 @@ use standby_operator_core::resources::{ca_rotation, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::StepError;
 use super::objects::delete_own;
+use super::{StepError, inherit};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
 use crate::k8s::find::Find as _;
@@ -113,7 +113,7 @@ pub(super) async fn load(
     if found.is_none() {
         let created = ca.generate(cluster)?;
         let new_secret = secret::named_authority(cluster, name.clone(), &created);
-        match create(context, &new_secret).await {
+        match create(context, &inherit::added(cluster, &new_secret)).await {
             Ok(_) => {
                 info!(secret = name, "created a CA");
                 return Ok((created, None));

@@ -10,6 +10,7 @@ pub mod endpoints;
 pub mod feed;
 pub mod finalizers;
 pub mod groups;
+mod inherit;
 pub mod objects;
 pub mod pki;
 pub(super) mod pods;

@@ -15,7 +15,7 @@ use standby_api::names;
 use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::StepError;
+use super::{StepError, inherit};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
 use crate::k8s::find::Find as _;
@@ -49,19 +49,13 @@ pub(super) async fn create<K: Object>(
     node: &str,
     object: &K,
 ) -> Result<(), StepError> {
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PostParams {
-        field_manager: Some(MANAGER.into()),
-        ..PostParams::default()
-    };
-    let what = format!("create {} {node}", K::kind(&()));
-    match call_api(BACKGROUND, what, api.create(&params, object)).await {
-        Err(error) if error.is_conflict() && Mutant::ExistingObjectReplaced.is_on() => {
-            Box::pin(delete_own::<K>(context, cluster, node)).await?;
-        }
-        Err(error) if error.is_conflict() => {}
-        other => return Ok(other.map(|_| ())?),
+    if post(context, cluster, object, false).await? {
+        return Ok(());
     }
+    if Mutant::ExistingObjectReplaced.is_on() {
+        Box::pin(delete_own::<K>(context, cluster, node)).await?;
+    }
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let what = format!("read {} {node}", K::kind(&()));
     let existing = call_api(BACKGROUND, what, api.find_metadata(node)).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
@@ -72,6 +66,39 @@ pub(super) async fn create<K: Object>(
         node: node.to_owned(),
         cluster: cluster.name.clone(),
     })
+}
+
+/// Checks that the API server would accept `object`. Its predecessor may still have the name, which is
+/// checked last.
+pub(super) async fn dry_run<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    object: &K,
+) -> Result<(), StepError> {
+    post(context, cluster, object, true).await.map(drop)
+}
+
+/// Returns `false` if the name is taken.
+async fn post<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    object: &K,
+    dry_run: bool,
+) -> Result<bool, StepError> {
+    let api: &Api<K> = &Api::namespaced(context.client.clone(), &cluster.namespace);
+    let params = &PostParams {
+        dry_run,
+        field_manager: Some(MANAGER.into()),
+    };
+    let mode = if dry_run { " as a dry run" } else { "" };
+    let create = |object: K| async move {
+        let what = format!("create {} {}{mode}", K::kind(&()), object.name_any());
+        match call_api(BACKGROUND, what, api.create(params, &object)).await {
+            Err(error) if error.is_conflict() => Ok(false),
+            created => Ok(created.map(|_| true)?),
+        }
+    };
+    inherit::write(cluster, object, create).await
 }
 
 pub(super) async fn read_metadata<K: Object>(
@@ -115,11 +142,12 @@ pub async fn apply_own<K: Object>(
     object: &K,
 ) -> Result<(), StepError> {
     let found = read_metadata::<K>(context, cluster, &object.name_any(), BACKGROUND).await?;
-    let applied = apply_over(context, cluster, object.clone(), found.as_ref(), BACKGROUND);
+    let object = inherit::added(cluster, object);
+    let applied = apply_over(context, cluster, object, found.as_ref(), BACKGROUND);
     applied.await.map(drop)
 }
 
-/// Like [`apply_own`], if the caller has just read the object as `found`. Returns it as stored.
+/// Applies `object` as it is, if the caller has just read it as `found`. Returns it as stored.
 pub(super) async fn apply_over<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,

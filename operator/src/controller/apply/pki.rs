@@ -18,7 +18,7 @@ use tracing::info;
 pub use super::authority::Revocation;
 use super::authority::{self, Ca, create, get, is_left_over};
 use super::objects::apply_over;
-use super::{StepError, adopt, pods};
+use super::{StepError, adopt, inherit, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
 use crate::k8s::find::Find as _;
@@ -357,10 +357,10 @@ async fn ensure_secret(
     info!(secret = name, %why, "issuing a certificate");
     let secret = issue(now)?;
     if !belongs_to_earlier {
-        let applied = apply_over(context, cluster, secret, existing.as_ref(), BACKGROUND);
-        return Ok((applied.await?, true));
+        let write = |secret| apply_over(context, cluster, secret, existing.as_ref(), BACKGROUND);
+        return Ok((inherit::write(cluster, &secret, write).await?, true));
     }
-    let secret = create(context, &secret).await;
+    let secret = create(context, &inherit::added(cluster, &secret)).await;
     let secret = secret.map_err(|error| {
         if error.is_conflict() {
             let secret = name.to_owned();

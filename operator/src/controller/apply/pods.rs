@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 use standby_api::names::ANNOTATION_CERTIFICATES_CHANGED;
 use standby_operator_core::resources::backup::Task;
@@ -217,22 +217,15 @@ async fn submit_one(
     if mode.creates() {
         return objects::create(context, cluster, node, pod).await;
     }
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PostParams {
-        dry_run: true,
-        field_manager: Some(MANAGER.into()),
-    };
-    let what = format!("create Pod {node} as a dry run");
-    let error = match call_api(BACKGROUND, what, pods.create(&params, pod)).await {
-        Err(error) if !error.is_conflict() => StepError::from(error),
-        // The old pod still has the name. That is checked last, so the new pod has been accepted.
-        _ => return Ok(()),
+    let Err(error) = objects::dry_run(context, cluster, pod).await else {
+        return Ok(());
     };
     // Quotas still count the old pod. They come after every other check but that of the name.
     if mode == Mode::Replacement
         && let Some(why) = refusal_message(&error).filter(|why| resource_quota::is_exceeded(why))
     {
         // The cache drops the resources of pods.
+        let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
         let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.find(node)).await?;
         let specs = old
             .as_ref()
@@ -263,7 +256,7 @@ pub(super) fn is_refusal(error: &StepError) -> bool {
     refusal_message(error).is_some()
 }
 
-fn key_of(cluster: &ValidatedCluster) -> Key {
+pub(super) fn key_of(cluster: &ValidatedCluster) -> Key {
     Key {
         namespace: cluster.namespace.clone(),
         name: cluster.name.clone(),

@@ -11,8 +11,8 @@ use standby_operator_core::resources::endpoint_slice::{self, Family, LABEL_SERVI
 use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::StepError;
 use super::objects::{apply_over, apply_own, delete_own, read_metadata};
+use super::{StepError, inherit};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, CallPolicy, OnConflict, apply};
 
@@ -51,7 +51,10 @@ pub(super) async fn apply_slice(
 ) -> Result<EndpointSlice, StepError> {
     let name = slice.name_any();
     if context.caches.has_slice(&cluster.namespace, &name) {
-        return Ok(apply(&context.client, slice, OnConflict::Overwrite, policy).await?);
+        let update = |slice| async move {
+            Ok(apply(&context.client, &slice, OnConflict::Overwrite, policy).await?)
+        };
+        return inherit::write(cluster, slice, update).await;
     }
     if let Some(service) = slice.labels().get(LABEL_SERVICE_NAME)
         && !context.caches.has_service(&cluster.namespace, service)
@@ -61,5 +64,6 @@ pub(super) async fn apply_slice(
         return Err(StepError::ForeignService(service.clone()));
     }
     let found = read_metadata::<EndpointSlice>(context, cluster, &name, policy).await?;
-    apply_over(context, cluster, slice.clone(), found.as_ref(), policy).await
+    let write = |slice| apply_over(context, cluster, slice, found.as_ref(), policy);
+    inherit::write(cluster, slice, write).await
 }

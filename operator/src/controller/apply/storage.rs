@@ -2,16 +2,16 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, PersistentVolume};
 use k8s_openapi::api::storage::v1::StorageClass;
-use kube::api::{ListParams, PostParams};
+use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use standby_operator_core::resources::pod::resource_quota;
 use standby_operator_core::resources::pvc;
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::{ValidatedCluster, bytes};
 
-use super::{StepError, pods};
+use super::{StepError, objects, pods};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 use crate::k8s::find::Find as _;
 use crate::limits::{VOLUME_PAGES_MAX, VOLUMES_PER_PAGE};
 
@@ -74,18 +74,9 @@ async fn why_refused(
     node: &str,
     size: u64,
 ) -> Result<Option<String>, StepError> {
-    let pvcs = Api::namespaced(context.client.clone(), &cluster.namespace);
     let pvc = pvc::volume_claim(cluster, node, size);
-    let params = PostParams {
-        dry_run: true,
-        field_manager: Some(MANAGER.into()),
-    };
-    let what = format!("create PVC {node} as a dry run");
-    // The old PVC still has the name, which is checked last, and quotas still count it.
-    if let Err(error) = call_api(BACKGROUND, what, pvcs.create(&params, &pvc)).await
-        && !error.is_conflict()
-    {
-        let error = StepError::from(error);
+    // Quotas still count the old PVC.
+    if let Err(error) = objects::dry_run(context, cluster, &pvc).await {
         match pods::refusal_message(&error) {
             Some(why) if resource_quota::is_only_full(why) => {}
             Some(why) => return Ok(Some(why.to_owned())),

@@ -141,7 +141,9 @@ impl GroupLane {
             inputs.reapply_interval
         };
         let known = self.written.get(name);
-        let known = known.filter(|(_, at)| inputs.now.since(*at) < interval);
+        let known = known.filter(|(known, at)| {
+            inputs.now.since(*at) < interval && known.inherited == wanted.inherited
+        });
         let is_due = known.is_none_or(|(known, _)| *known != wanted);
         is_due.then(|| GroupWrite {
             group: name.to_owned(),
