@@ -7,7 +7,6 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
 use serde_json::json;
@@ -21,14 +20,13 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::{info, warn};
 
-use super::objects::{Object, apply_own, create, exactly, ignore_gone};
+use super::objects::{Object, apply_own, create, delete, ignore_gone, merge, read, read_metadata};
 use super::pki::ApplyOutcome;
 use super::services::apply_service;
 use super::{StepError, feed, finalizers, inherit, pki, pods, storage, user_secrets, view};
 use crate::context::Context;
 use crate::controller::observe::record_eligible_hosts;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
-use crate::k8s::find::Find as _;
 use crate::key::Key;
 
 /// Applies the objects derived from the spec alone. A rejected object does not block the others.
@@ -85,30 +83,21 @@ pub async fn budget(
 /// Deletes the object named after the cluster if the operator manages it. A user may have created
 /// their own instead.
 async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = |verb| format!("{verb} {} {}", K::kind(&()), cluster.name);
-    let found = call_api(BACKGROUND, what("get"), api.find_metadata(&cluster.name)).await?;
-    let is_ours = |entry: &ManagedFieldsEntry| entry.manager.as_deref() == Some(MANAGER);
-    let Some(ours) = found.filter(|found| found.managed_fields().iter().any(is_ours)) else {
-        return Ok(());
-    };
-    let exactly = DeleteParams::default().preconditions(Preconditions {
-        uid: ours.uid(),
-        resource_version: None,
-    });
-    let delete = api.delete(&cluster.name, &exactly);
-    Ok(ignore_gone(
-        call_api(BACKGROUND, what("delete"), delete).await,
-    )?)
+    let name = &cluster.name;
+    let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
+    let found = found.unwrap_or_default();
+    let mut managers = found.managed_fields.iter().flatten();
+    if managers.any(|entry| entry.manager.as_deref() == Some(MANAGER)) {
+        let uid = found.uid.unwrap_or_default();
+        delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await?;
+    }
+    Ok(())
 }
 
 /// Adds the finalizer to the cluster, so that its PVCs can be retained before they are
 /// garbage-collected.
 async fn add_finalizer(context: &Context, cluster: &ValidatedCluster) -> Result<(), ApiError> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
+    let key = Key::of(cluster);
     let known = context.caches.cluster(&key).and_then(Result::ok);
     if known.is_some_and(|known| {
         known
@@ -254,10 +243,7 @@ async fn set_pvc_owner(
     node: &str,
     own: bool,
 ) -> Result<(), ApiError> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
+    let key = Key::of(cluster);
     let cached = context.caches.pvcs(&key);
     let cached = cached.iter().filter(|pvc| pvc.name_any() == node);
     // The patch replaces the whole list, in which another tool may have added itself.
@@ -300,17 +286,9 @@ async fn expand_pvc(
     node: &str,
     bytes: u64,
 ) -> Result<(), ApiError> {
-    let pvcs: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &cluster.namespace);
-    let patch = Patch::Merge(json!({"spec": {"resources": {"requests": {
-        "storage": pvc::size(cluster.for_node(node), bytes)
-    }}}}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let call = pvcs.patch(node, &params, &patch);
-    ignore_gone(call_api(BACKGROUND, format!("expand PVC {node}"), call).await)
+    let size = pvc::size(cluster.for_node(node), bytes);
+    let patch = json!({"spec": {"resources": {"requests": {"storage": size}}}});
+    merge::<PersistentVolumeClaim>(context, cluster, "expand", node, patch).await
 }
 
 async fn delete_pod(
@@ -320,12 +298,9 @@ async fn delete_pod(
     uid: &str,
     force: bool,
 ) -> Result<(), StepError> {
-    let pvcs: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read PVC {node}");
-    let pvc = call_api(BACKGROUND, what, pvcs.find_metadata(node)).await?;
+    let pvc = read_metadata::<PersistentVolumeClaim>(context, cluster, node, BACKGROUND).await?;
     // Deleting the pod lets a terminating PVC, and its volume, be deleted.
-    let terminating = pvc.is_some_and(|pvc| pvc.metadata.deletion_timestamp.is_some());
+    let terminating = pvc.is_some_and(|pvc| pvc.deletion_timestamp.is_some());
     if terminating && view_needs_volume(context, cluster, node).await? == Some(true) {
         warn!(
             node,
@@ -333,16 +308,11 @@ async fn delete_pod(
         );
         return Ok(());
     }
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let params = DeleteParams {
         grace_period_seconds: force.then_some(0),
-        preconditions: Some(exactly(uid)),
         ..DeleteParams::default()
     };
-    let call = pods.delete(node, &params);
-    Ok(ignore_gone(
-        call_api(BACKGROUND, format!("delete pod {node}"), call).await,
-    )?)
+    Ok(delete::<Pod>(context, cluster, node, uid, params).await?)
 }
 
 /// Whether the live view lists the node in its complete set, or `None` if there is no view. The
@@ -353,10 +323,7 @@ async fn view_needs_volume(
     cluster: &ValidatedCluster,
     node: &str,
 ) -> Result<Option<bool>, StepError> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
+    let key = Key::of(cluster);
     let object = view::read(context, &key, BACKGROUND).await?;
     let mut record = ViewRecord::default();
     let recorded = record.on_read(object, Timestamp::now())?;
@@ -376,12 +343,10 @@ async fn delete_pvc(
     node: &str,
     uid: &str,
 ) -> Result<(), StepError> {
-    let pvcs: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &cluster.namespace);
-    let mut preconditions = exactly(uid);
+    let mut preconditions = Preconditions::default();
     let needed = view_needs_volume(context, cluster, node).await?;
     if needed.is_none() {
-        let live = call_api(BACKGROUND, format!("read PVC {node}"), pvcs.find(node)).await?;
+        let live = read::<PersistentVolumeClaim>(context, &cluster.namespace, node).await?;
         let unbound = live.filter(|pvc| {
             pvc.spec
                 .as_ref()
@@ -397,10 +362,7 @@ async fn delete_pvc(
         return Ok(());
     }
     let params = DeleteParams::default().preconditions(preconditions);
-    let call = pvcs.delete(node, &params);
-    Ok(ignore_gone(
-        call_api(BACKGROUND, format!("delete PVC {node}"), call).await,
-    )?)
+    Ok(delete::<PersistentVolumeClaim>(context, cluster, node, uid, params).await?)
 }
 
 async fn label_pod(

@@ -4,7 +4,7 @@
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
-use kube::api::{Api, PartialObjectMeta, Patch, PatchParams};
+use kube::api::{Api, PartialObjectMeta};
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
@@ -12,10 +12,10 @@ use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::objects::{Object, ignore_gone};
+use super::objects::{Object, merge};
 use crate::context::Context;
 use crate::controller::observe::Orphan;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 use crate::k8s::find::Find as _;
 
 /// Adopts a pod or the view.
@@ -156,15 +156,7 @@ pub(super) async fn patch<K: Object>(
     name: &str,
     metadata: Value,
 ) -> Result<(), ApiError> {
-    let patch = Patch::Merge(json!({"metadata": metadata}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let kind = K::kind(&());
-    let call = api.patch_metadata(name, &params, &patch);
-    ignore_gone(call_api(BACKGROUND, format!("{verb} {kind} {name}"), call).await)
+    merge::<K>(context, cluster, verb, name, json!({"metadata": metadata})).await
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams, PostParams};
+use kube::api::{Api, PostParams};
 use serde_json::Value;
 use standby_api::names;
 use standby_operator_core::resources::pki::Authority;
@@ -14,11 +14,10 @@ use standby_operator_core::resources::{ca_rotation, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::objects::delete_own;
+use super::objects::{self, delete_own};
 use super::{StepError, inherit};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
-use crate::k8s::find::Find as _;
 use crate::key::Key;
 use crate::mutant::Mutant;
 
@@ -70,9 +69,7 @@ pub(super) async fn get(
     namespace: &str,
     name: &str,
 ) -> Result<Option<Secret>, StepError> {
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), namespace);
-    let what = format!("read Secret {name}");
-    let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
+    let found = objects::read::<Secret>(context, namespace, name).await?;
     Ok(found.inspect(|secret| context.metrics.per_cluster.record_certificate(secret)))
 }
 
@@ -151,10 +148,7 @@ async fn is_in_use(
     cluster: &ValidatedCluster,
     ca: Ca,
 ) -> Result<bool, StepError> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
+    let key = Key::of(cluster);
     // A hibernated cluster has PVCs, but no pods.
     let pvcs = context.caches.pvcs(&key);
     let mut holders: Vec<String> = pvcs
@@ -253,17 +247,6 @@ async fn patch(
     stored: &Secret,
     merge_patch: Value,
 ) -> Result<(), ApiError> {
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let name = stored.name_any();
-    let merge_patch = Patch::Merge(merge_patch);
-    let call = secrets.patch_metadata(&name, &params, &merge_patch);
-    match call_api(BACKGROUND, format!("rotate {name}"), call).await {
-        // Another writer performed the step. The next reconcile sees the result.
-        Err(error) if error.is_conflict() => Ok(()),
-        other => other.map(drop),
-    }
+    // After a conflict, another writer has performed the step. The next reconcile sees the result.
+    objects::merge::<Secret>(context, cluster, "rotate", &stored.name_any(), merge_patch).await
 }

@@ -13,11 +13,10 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{apply_own, create, delete_own, exactly, ignore_gone};
+use super::objects::{apply_own, create, delete, delete_own, read};
 use super::storage::storage_class;
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, call_api};
-use crate::k8s::find::Find as _;
+use crate::k8s::call::{BACKGROUND, call_api};
 
 /// Executes one action. It is safe to repeat.
 pub async fn execute(
@@ -35,14 +34,11 @@ pub async fn execute(
         } => {
             let name = task.pod_name(&cluster.name);
             info!(pod = name, why, "deleting");
-            let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
             let params = DeleteParams {
                 grace_period_seconds: force.then_some(0),
-                preconditions: Some(exactly(uid)),
                 ..DeleteParams::default()
             };
-            let call = pods.delete(&name, &params);
-            ignore_gone(call_api(BACKGROUND, format!("delete pod {name}"), call).await)?;
+            delete::<Pod>(context, cluster, &name, uid, params).await?;
             remove_unused(context, cluster, *task).await
         }
     }
@@ -56,7 +52,7 @@ async fn start(
 ) -> Result<(), StepError> {
     let name = task.pod_name(&cluster.name);
     if let Some(claim) = objects.store_claim() {
-        let found = read_claim(context, cluster, claim).await?;
+        let found = read::<PersistentVolumeClaim>(context, &cluster.namespace, claim).await?;
         let labels = found.as_ref().map(ResourceExt::labels);
         // Validation rejects the PVCs of this cluster's nodes, but cannot know those of other clusters.
         if labels.is_some_and(|labels| labels.contains_key(names::LABEL_INSTANCE)) {
@@ -96,8 +92,8 @@ pub async fn retention_warning(context: &Context, class: &str) -> Option<Event> 
 pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster) -> Option<Event> {
     let store = &cluster.backups.archive.as_ref()?.store;
     let claim = &store.volume.as_ref()?.claim_name;
-    let pvc = read_claim(context, cluster, claim).await.ok().flatten()?;
-    let spec = pvc.spec?;
+    let pvc = read::<PersistentVolumeClaim>(context, &cluster.namespace, claim).await;
+    let spec = pvc.ok()??.spec?;
     let policy = if let Some(name) = spec.volume_name.filter(|name| !name.is_empty()) {
         let volumes: Api<PersistentVolume> = Api::all(context.client.clone());
         let what = format!("read PersistentVolume {name}");
@@ -114,16 +110,6 @@ pub async fn store_volume_warning(context: &Context, cluster: &ValidatedCluster)
         );
         Event::new(EventReason::BackupVolumeNotRetained, message)
     })
-}
-
-async fn read_claim(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<Option<PersistentVolumeClaim>, ApiError> {
-    let api: Api<PersistentVolumeClaim> =
-        Api::namespaced(context.client.clone(), &cluster.namespace);
-    call_api(BACKGROUND, format!("read PVC {name}"), api.find(name)).await
 }
 
 /// Deletes what only a deleted pod needed, so that no account keeps access to the store.

@@ -22,10 +22,7 @@ const RELEASE_ATTEMPTS: u32 = 5;
 
 /// Removes the finalizers of a cluster that is being deleted.
 pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
-    let key = Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    };
+    let key = Key::of(cluster);
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
     let read = clusters.find_metadata(&key.name);
     let Some(found) = call_api(BACKGROUND, "read the StandbyCluster", read).await? else {

@@ -13,10 +13,11 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
 use super::objects::{Object, read_metadata};
-use super::pods::{is_refusal, key_of};
+use super::pods::is_refusal;
 use super::{StepError, adopt};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND};
+use crate::key::Key;
 
 /// A copy of the newly built `object` with the inherited metadata.
 pub(super) fn added<K: Object>(cluster: &ValidatedCluster, object: &K) -> K {
@@ -48,7 +49,7 @@ pub(super) async fn update_all(
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<(), ApiError> {
-    let key = key_of(cluster);
+    let key = Key::of(cluster);
     let mut pvcs = context.caches.pvcs(&key);
     let mut nodes: BTreeSet<String> = pvcs.iter().map(|pvc| pvc.name_any()).collect();
     nodes.extend(pods.iter().cloned());

@@ -7,10 +7,11 @@ use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{Api, DeleteParams, PostParams, Preconditions};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use standby_api::names;
 use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -55,12 +56,15 @@ pub(super) async fn create<K: Object>(
     if Mutant::ExistingObjectReplaced.is_on() {
         Box::pin(delete_own::<K>(context, cluster, node)).await?;
     }
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read {} {node}", K::kind(&()));
-    let existing = call_api(BACKGROUND, what, api.find_metadata(node)).await?;
+    let existing = read_metadata::<K>(context, cluster, node, BACKGROUND).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
-    let ours = existing
-        .is_none_or(|existing| existing.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
+    let ours = existing.is_none_or(|existing| {
+        existing
+            .labels
+            .unwrap_or_default()
+            .get(names::LABEL_CLUSTER)
+            == Some(&cluster.name)
+    });
     ours.then_some(()).ok_or_else(|| StepError::NameTaken {
         kind: K::kind(&()).into_owned(),
         node: node.to_owned(),
@@ -99,6 +103,16 @@ async fn post<K: Object>(
         }
     };
     inherit::write(cluster, object, create).await
+}
+
+pub(super) async fn read<K: Object>(
+    context: &Context,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<K>, ApiError> {
+    let api: Api<K> = Api::namespaced(context.client.clone(), namespace);
+    let what = format!("read {} {name}", K::kind(&()));
+    call_api(BACKGROUND, what, api.find(name)).await
 }
 
 pub(super) async fn read_metadata<K: Object>(
@@ -175,17 +189,40 @@ pub(super) async fn delete_own<K: Object>(
         return Ok(());
     };
     let uid = own.uid.unwrap_or_default();
+    delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await
+}
+
+/// Deletes the object with this `uid`, unless it is gone.
+pub(super) async fn delete<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    uid: &str,
+    mut params: DeleteParams,
+) -> Result<(), ApiError> {
+    params.preconditions.get_or_insert_default().uid = Some(uid.to_owned());
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = DeleteParams::default().preconditions(exactly(&uid));
     let what = format!("delete {} {name}", K::kind(&()));
     ignore_gone(call_api(BACKGROUND, what, api.delete(name, &params)).await)
 }
 
-pub(super) fn exactly(uid: &str) -> Preconditions {
-    Preconditions {
-        uid: Some(uid.to_owned()),
-        resource_version: None,
-    }
+/// Sends a merge patch, unless the object is gone or fails a condition in the patch. Unlike an apply,
+/// it cannot recreate a deleted object. `verb` describes it in errors.
+pub(super) async fn merge<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    verb: &str,
+    name: &str,
+    patch: Value,
+) -> Result<(), ApiError> {
+    let params = PatchParams {
+        field_manager: Some(MANAGER.into()),
+        ..PatchParams::default()
+    };
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let (kind, patch) = (K::kind(&()), Patch::Merge(patch));
+    let call = api.patch_metadata(name, &params, &patch);
+    ignore_gone(call_api(BACKGROUND, format!("{verb} {kind} {name}"), call).await)
 }
 
 /// Treats a missing or replaced object as success.

@@ -2,7 +2,6 @@
 
 use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
-use kube::api::{Api, Patch, PatchParams};
 use serde_json::json;
 use standby_api::names::ANNOTATION_CERTIFICATES_CHANGED;
 use standby_operator_core::resources::backup::Task;
@@ -16,13 +15,11 @@ use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::warn;
 
-use super::objects::{self, ignore_gone};
 use super::storage::volume_affinity;
-use super::{StepError, user_secrets};
+use super::{StepError, objects, user_secrets};
 use crate::context::Context;
 use crate::controller::observe::{Volumes, record_eligible_hosts};
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
-use crate::k8s::find::Find as _;
+use crate::k8s::call::ApiError;
 use crate::key::Key;
 
 /// The status codes with which admission plugins, policies and webhooks refuse an object.
@@ -225,8 +222,7 @@ async fn submit_one(
         && let Some(why) = refusal_message(&error).filter(|why| resource_quota::is_exceeded(why))
     {
         // The cache drops the resources of pods.
-        let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
-        let old = call_api(BACKGROUND, format!("get Pod {node}"), pods.find(node)).await?;
+        let old = objects::read::<Pod>(context, &cluster.namespace, node).await?;
         let specs = old
             .as_ref()
             .and_then(|old| old.spec.as_ref())
@@ -256,16 +252,9 @@ pub(super) fn is_refusal(error: &StepError) -> bool {
     refusal_message(error).is_some()
 }
 
-pub(super) fn key_of(cluster: &ValidatedCluster) -> Key {
-    Key {
-        namespace: cluster.namespace.clone(),
-        name: cluster.name.clone(),
-    }
-}
-
 /// The name of the `PersistentVolume` that is bound to a node's PVC.
 fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Option<String> {
-    let pvcs = context.caches.pvcs(&key_of(cluster));
+    let pvcs = context.caches.pvcs(&Key::of(cluster));
     let pvc = pvcs.iter().find(|pvc| pvc.name_any() == node)?;
     pvc.spec.as_ref()?.volume_name.clone()
 }
@@ -274,7 +263,7 @@ fn volume_of(context: &Context, cluster: &ValidatedCluster, node: &str) -> Optio
 /// volume may not exist before, or may get its affinity when it is attached. After a failure, the next
 /// apply tries again.
 pub(in crate::controller) async fn mark_evictable(context: &Context, cluster: &ValidatedCluster) {
-    let mut pods = context.caches.pods(&key_of(cluster));
+    let mut pods = context.caches.pods(&Key::of(cluster));
     let backup_pods = Task::ALL.map(|task| task.pod_name(&cluster.name));
     pods.retain(|pod| !backup_pods.contains(&pod.name_any()));
     pods.retain(|pod| {
@@ -333,7 +322,7 @@ pub(super) async fn refresh_secret_files(
     const KEY: &str = ANNOTATION_CERTIFICATES_CHANGED;
     let value = Some(written_at.to_string());
     let mut is_complete = true;
-    for pod in context.caches.pods(&key_of(cluster)) {
+    for pod in context.caches.pods(&Key::of(cluster)) {
         if pod.annotations().get(KEY) != value.as_ref()
             && let Err(error) = annotate(context, cluster, &pod, KEY, value.clone()).await
         {
@@ -351,16 +340,9 @@ async fn annotate(
     key: &str,
     value: Option<String>,
 ) -> Result<(), ApiError> {
-    let name = pod.name_any();
-    let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
     // The UID keeps the patch from a successor, which may have another volume.
-    let patch = Patch::Merge(json!({"metadata": {"uid": pod.uid(), "annotations": {key: value}}}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let call = pods.patch_metadata(&name, &params, &patch);
-    ignore_gone(call_api(BACKGROUND, format!("annotate pod {name}"), call).await)
+    let patch = json!({"metadata": {"uid": pod.uid(), "annotations": {key: value}}});
+    objects::merge::<Pod>(context, cluster, "annotate", &pod.name_any(), patch).await
 }
 
 async fn can_move(context: &Context, volume: String) -> Result<bool, ApiError> {

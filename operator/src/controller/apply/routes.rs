@@ -4,7 +4,7 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use kube::api::{Api, DeleteParams};
+use kube::api::DeleteParams;
 use standby_api::addresses;
 use standby_operator_core::resources::endpoint_slice::{Family, relay_slice_names};
 use standby_operator_core::resources::relay;
@@ -13,12 +13,10 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{apply_own, delete_own, exactly, ignore_gone, own_uid};
+use super::objects::{apply_own, delete, delete_own, own_uid, read};
 use super::pods::is_refusal;
 use super::services::apply_service;
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, call_api};
-use crate::k8s::find::Find as _;
 
 /// Makes the relay's objects match the spec. No pod runs without its `NetworkPolicy`, and the
 /// Service comes first and goes last, because it is how a removed relay is found.
@@ -57,12 +55,10 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
         delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
     }
     if let Some(mut daemon_set) = relay::daemon_set(cluster) {
-        if running.is_some() {
-            let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
-            let what = format!("read DaemonSet {name}");
-            if let Some(found) = call_api(BACKGROUND, what, api.find(&name)).await? {
-                relay::keep_default_requests(&mut daemon_set, found);
-            }
+        if running.is_some()
+            && let Some(found) = read(context, &cluster.namespace, &name).await?
+        {
+            relay::keep_default_requests(&mut daemon_set, found);
         }
         Box::pin(apply_daemon_set(context, cluster, daemon_set)).await?;
     } else if let Some(uid) = running {
@@ -118,11 +114,7 @@ async fn stop(
     uid: &str,
 ) -> Result<(), StepError> {
     info!(name, "stopping the relay");
-    let api: Api<DaemonSet> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = DeleteParams::foreground().preconditions(exactly(uid));
-    let what = format!("delete DaemonSet {name}");
-    let deleted = call_api(BACKGROUND, what, api.delete(name, &params)).await;
-    Ok(ignore_gone(deleted)?)
+    Ok(delete::<DaemonSet>(context, cluster, name, uid, DeleteParams::foreground()).await?)
 }
 
 #[cfg(test)]
