@@ -1,8 +1,7 @@
 //! Prometheus metrics, in a dedicated registry.
 
-mod backups;
 mod clusters;
-mod groups;
+mod status;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -13,13 +12,12 @@ use prometheus::{
     Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
     Registry, TextEncoder,
 };
-use standby_api::StandbyClusterStatus;
 use standby_api::backup::BackupStatus;
 use standby_api::migration::MirrorStatus;
+use standby_api::{GroupStatus, StandbyClusterStatus};
 
-use self::backups::{BACKUPS, MIRRORS, StatusMetrics};
 use self::clusters::Clusters;
-use self::groups::GroupMetrics;
+use self::status::{BACKUPS, GROUPS, MIRRORS, StatusMetrics};
 use crate::k8s::priority_limiter::Priority;
 use crate::key::Key;
 
@@ -88,7 +86,7 @@ pub struct Metrics {
     /// The metrics of each cluster.
     pub per_cluster: Clusters,
     /// The size and lag of replica groups.
-    pub groups: GroupMetrics,
+    pub groups: StatusMetrics<GroupStatus>,
     /// The state of backups.
     pub backups: StatusMetrics<BackupStatus>,
     /// The state of mirrors.
@@ -158,9 +156,9 @@ impl Metrics {
         registry.register(Box::new(per_cluster.clone()))?;
         Ok(Self {
             per_cluster,
-            groups: GroupMetrics::new(&registry)?,
-            backups: StatusMetrics::new(&registry, BACKUPS)?,
-            mirrors: StatusMetrics::new(&registry, MIRRORS)?,
+            groups: StatusMetrics::new(&registry, GROUPS, Some(|group| group.name.clone()))?,
+            backups: StatusMetrics::new(&registry, BACKUPS, None)?,
+            mirrors: StatusMetrics::new(&registry, MIRRORS, None)?,
             registry,
             is_leader,
             monitored_clusters,

@@ -1,10 +1,11 @@
-//! The state of each cluster's backups and mirror.
+//! The state of each cluster's replica groups, backups and mirror.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, Opts, Registry};
+use standby_api::GroupStatus;
 use standby_api::backup::BackupStatus;
 use standby_api::migration::MirrorStatus;
 
@@ -12,6 +13,35 @@ use crate::key::Key;
 
 /// The name and help text of a metric, and its value if that is known.
 type Definition<S> = (&'static str, &'static str, fn(&S) -> Option<f64>);
+
+#[allow(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
+pub(super) const GROUPS: &[Definition<GroupStatus>] = &[
+    (
+        "standby_operator_group_lag_seconds",
+        "Age of the oldest data that a replica group serves",
+        |group| Some(group.lag_ms? as f64 / 1_000.0),
+    ),
+    (
+        "standby_operator_group_lag_bytes",
+        "Size of the committed writes that a replica group lacks",
+        |group| Some(group.lag_bytes? as f64),
+    ),
+    (
+        "standby_operator_group_instances",
+        "Desired number of nodes in a replica group",
+        |group| Some(group.instances.into()),
+    ),
+    (
+        "standby_operator_group_ready_instances",
+        "Number of nodes in a replica group's Service",
+        |group| Some(group.ready_instances.into()),
+    ),
+    (
+        "standby_operator_group_in_sync",
+        "1 while every node of a replica group is reachable and caught up",
+        |group| Some(u8::from(group.in_sync).into()),
+    ),
+];
 
 #[allow(clippy::cast_precision_loss, reason = "Prometheus values are floats")]
 pub(super) const BACKUPS: &[Definition<BackupStatus>] = &[
@@ -76,58 +106,65 @@ fn seconds(time: &Time) -> f64 {
     time.0.as_second() as f64
 }
 
+/// One series: the index of its gauge, its replica group if it has one, and its value.
+type Sample = (usize, Option<String>, f64);
+
 /// Gauges by cluster, for a part `S` of the status.
 pub struct StatusMetrics<S: 'static> {
     definitions: &'static [Definition<S>],
+    /// Names the replica group, if a cluster has such a part for each.
+    group_of: Option<fn(&S) -> String>,
     gauges: Vec<GaugeVec>,
-    values: Mutex<BTreeMap<Key, Vec<Option<f64>>>>,
+    samples: Mutex<BTreeMap<Key, Vec<Sample>>>,
 }
 
 impl<S> StatusMetrics<S> {
     pub(super) fn new(
         registry: &Registry,
         definitions: &'static [Definition<S>],
+        group_of: Option<fn(&S) -> String>,
     ) -> Result<Self, prometheus::Error> {
+        let mut labels = vec!["cluster_namespace", "cluster_name"];
+        labels.extend(group_of.map(|_| "group"));
         let mut gauges = Vec::new();
         for &(name, help, _) in definitions {
-            let labels = ["cluster_namespace", "cluster_name"];
             let gauge = GaugeVec::new(Opts::new(name, help), &labels)?;
             registry.register(Box::new(gauge.clone()))?;
             gauges.push(gauge);
         }
-        let values = Mutex::default();
         Ok(Self {
             definitions,
+            group_of,
             gauges,
-            values,
+            samples: Mutex::default(),
         })
     }
 
-    /// Replaces the values of a cluster.
-    pub fn record(&self, key: &Key, status: Option<&S>) {
-        let values = |status| {
-            self.definitions
-                .iter()
-                .map(|(_, _, value_of)| value_of(status))
-                .collect()
-        };
-        let mut all = self.values.lock();
-        match status {
-            Some(status) => all.insert(key.clone(), values(status)),
-            None => all.remove(key),
-        };
+    /// Replaces the values of a cluster. Unknown values have no series.
+    pub fn record<'a>(&self, key: &Key, parts: impl IntoIterator<Item = &'a S>) {
+        let mut samples = Vec::new();
+        for part in parts {
+            for (gauge, (_, _, value_of)) in self.definitions.iter().enumerate() {
+                let group = self.group_of.map(|group_of| group_of(part));
+                samples.extend(value_of(part).map(|value| (gauge, group, value)));
+            }
+        }
+        let mut all = self.samples.lock();
+        if samples.is_empty() {
+            all.remove(key);
+        } else {
+            all.insert(key.clone(), samples);
+        }
     }
 
-    /// Sets the gauges before a scrape. Unknown values have no series.
+    /// Sets the gauges before a scrape.
     pub(super) fn refresh(&self) {
-        let all = self.values.lock();
+        let all = self.samples.lock();
         self.gauges.iter().for_each(GaugeVec::reset);
-        for (key, values) in all.iter() {
-            for (gauge, value) in self.gauges.iter().zip(values) {
-                if let Some(value) = value {
-                    let labels = [&key.namespace, &key.name];
-                    gauge.with_label_values(&labels).set(*value);
-                }
+        for (key, samples) in all.iter() {
+            for (gauge, group, value) in samples {
+                let labels = Vec::from_iter([&key.namespace, &key.name].into_iter().chain(group));
+                self.gauges[*gauge].with_label_values(&labels).set(*value);
             }
         }
     }
