@@ -95,14 +95,11 @@ fn render_each<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
 /// The output for an empty list of clusters.
 const NO_CLUSTER: &str = "No StandbyCluster found.\n";
 
-/// Persistent requests, which have their own lines in the summary.
-const PERSISTENT_REQUESTS: [&str; 2] = ["fence", "paused"];
-
-/// Formats the pending one-time requests as one line.
+/// Formats the pending one-time requests as one line. The others have lines of their own.
 fn pending_requests(requests: &BTreeMap<String, String>) -> String {
     requests
         .iter()
-        .filter(|(name, _)| !PERSISTENT_REQUESTS.contains(&name.as_str()))
+        .filter(|(name, _)| !standby_api::orders::lasts(name))
         .map(|(name, value)| format!("{name} {value}"))
         .collect::<Vec<_>>()
         .join("; ")
