@@ -14,7 +14,6 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store};
 use standby_api::migration::EtcdSource;
 use standby_api::{names, site};
@@ -456,11 +455,8 @@ fn objects(
     // The account and the policy are written together with the pod, so they count as well.
     let policy = policy(cluster).map(|policy| policy.spec);
     let hashed = json!([spec, pod_labels, annotations, identity, policy]);
-    let digest = Sha256::digest(hashed.to_string());
-    let hash = digest.iter().take(8);
-    let hash = hash.fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
     let built_from = names::ANNOTATION_BUILT_FROM.to_owned();
-    annotations.insert(built_from, format!("{hash:016x}"));
+    annotations.insert(built_from, pod::short_hash(&hashed));
     annotations.extend(subject.map(|subject| (ANNOTATION_SUBJECT.to_owned(), subject.to_owned())));
     // The probes are added after the hash, so that an operator upgrade interrupts no restore.
     spec.containers[0].liveness_probe = Some(nominal_probe());

@@ -16,6 +16,7 @@ use standby_api::{NodeRole, names};
 
 pub(super) use self::container::PORT_NAME_PROBE;
 use self::container::container;
+pub(super) use self::hash::short_hash;
 pub use self::hash::{LAYOUT_VERSION, built_from};
 use self::scheduling::{affinity, spread, tolerations};
 pub use self::scheduling::{allow_shared_host, pin_to_volume, requires_host_spread, tolerates};

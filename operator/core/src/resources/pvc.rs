@@ -7,11 +7,11 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use standby_api::backup::{Bootstrap, Store};
 use standby_api::names;
 
 use super::meta;
+use super::pod::short_hash;
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds a node's PVC. If it is retained, it has no owner and outlives the cluster. Its
@@ -111,10 +111,7 @@ pub(crate) fn bootstrap_hash(bootstrap: &Bootstrap) -> String {
             [source.allow_missing_writes, source.allow_missing_keys],
         ])
     });
-    let digest = Sha256::digest(json!([restore, snapshot, etcd]).to_string());
-    let hash = digest.iter().take(8);
-    let hash = hash.fold(0_u64, |hash, byte| (hash << 8) | u64::from(*byte));
-    format!("{hash:016x}")
+    short_hash(&json!([restore, snapshot, etcd]))
 }
 
 /// `bytes` as a quantity, but at least `storage.size`.

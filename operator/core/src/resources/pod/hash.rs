@@ -77,7 +77,7 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
     let mut parts = interface_options.hashed.clone();
     parts.insert("image", json!(image));
     parts.extend(optional.into_iter().filter(|(_, value)| !is_empty(value)));
-    format!("{LAYOUT_VERSION}-{}", hash(&parts))
+    format!("{LAYOUT_VERSION}-{}", short_hash(&parts))
 }
 
 fn unless<T: PartialEq + serde::Serialize>(value: &T, default: &T) -> Value {
@@ -98,7 +98,8 @@ fn normalized_quantities(map: &BTreeMap<String, Quantity>) -> Value {
     json!(each.collect::<BTreeMap<_, _>>())
 }
 
-fn hash(parts: &BTreeMap<&str, Value>) -> String {
+/// The beginning of the SHA-256 of `parts` as JSON, in hexadecimal.
+pub(crate) fn short_hash(parts: &impl serde::Serialize) -> String {
     let text = serde_json::to_vec(parts).expect("strings and numbers always serialize");
     hex::encode(&Sha256::digest(text)[..HASH_BYTES])
 }
