@@ -2,7 +2,7 @@
 //! plugin cannot disagree with the operator.
 
 use serde::Serialize;
-use standby_api::reasons::{ConditionReason, Phase};
+use standby_api::reasons::{ConditionReason as Reason, Phase};
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 
 use crate::cluster::{condition, is_paused, reason, replica_status, true_condition};
@@ -73,7 +73,7 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     }
     // Most reasons of `Stalled` have nothing to do with failover. `Safe` explains a missing standby.
     let stall = true_condition(status, names::CONDITION_STALLED);
-    if let Some(failover) = stall.and_then(|stall| stalled_failover(&stall.reason)) {
+    if let Some(failover) = stall.and_then(|_| stalled_failover(status)) {
         return Verdict::new(failover, why);
     }
     // `Reconciling` does not name the phase of a stalled cluster.
@@ -82,7 +82,7 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
         None => names::CONDITION_RECONCILING,
     };
     match reason(status, with_phase) {
-        Some(ConditionReason::Phase(
+        Some(Reason::Phase(
             Phase::FailingOver
             | Phase::Adopting
             | Phase::SwitchingOver
@@ -92,24 +92,21 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
         )) => {
             return Verdict::new(Failover::InProgress, why);
         }
-        Some(ConditionReason::Phase(Phase::Suspected)) => {
+        Some(Reason::Phase(Phase::Suspected)) => {
             return Verdict::new(Failover::Suspected, why);
         }
         _ => {}
     }
-    if reason(status, names::CONDITION_AVAILABLE)
-        == Some(ConditionReason::PrimaryUnreachableFromOperator)
-    {
+    if reason(status, names::CONDITION_AVAILABLE) == Some(Reason::PrimaryUnreachableFromOperator) {
         return Verdict::new(Failover::Suspected, why);
     }
     // With these reasons a failover is possible, but not safe.
-    let risks = [
-        ConditionReason::SingleHost.as_str(),
-        ConditionReason::SingleZone.as_str(),
-        ConditionReason::DataDamaged.as_str(),
-    ];
+    let is_risky = matches!(
+        reason(status, names::CONDITION_SAFE),
+        Some(Reason::SingleHost | Reason::SingleZone | Reason::DataDamaged)
+    );
     match condition(status, names::CONDITION_SAFE) {
-        Some(safe) if risks.contains(&safe.reason.as_str()) => Verdict::new(
+        Some(safe) if is_risky => Verdict::new(
             Failover::NotNeeded,
             format!("the primary has not failed. {}", sentence(&safe.message)),
         ),
@@ -127,17 +124,14 @@ pub fn verdict(cluster: &StandbyCluster) -> Verdict {
     }
 }
 
-/// What this reason of `Stalled` says about failover, if anything.
-fn stalled_failover(reason: &str) -> Option<Failover> {
-    match reason.parse().ok()? {
-        ConditionReason::Phase(Phase::AwaitingManualFailover) => {
-            Some(Failover::AwaitingManualPromotion)
+/// What the reason of `Stalled` says about failover, if anything.
+fn stalled_failover(status: &StandbyClusterStatus) -> Option<Failover> {
+    match reason(status, names::CONDITION_STALLED)? {
+        Reason::Phase(Phase::AwaitingManualFailover) => Some(Failover::AwaitingManualPromotion),
+        Reason::PrimaryStateUnknown => Some(Failover::Suspected),
+        Reason::Phase(_) | Reason::NotAdopted | Reason::DiskHung | Reason::InternalError => {
+            Some(Failover::Blocked)
         }
-        ConditionReason::PrimaryStateUnknown => Some(Failover::Suspected),
-        ConditionReason::Phase(_)
-        | ConditionReason::NotAdopted
-        | ConditionReason::DiskHung
-        | ConditionReason::InternalError => Some(Failover::Blocked),
         _ => None,
     }
 }

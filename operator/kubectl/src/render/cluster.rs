@@ -11,7 +11,7 @@ use standby_api::{
     StandbyClusterStatus, names,
 };
 
-use super::table::{NONE, or_none, pairs, table, yes_no};
+use super::table::{NONE, or_none, pairs, section, table, yes_no};
 use super::{NO_CLUSTER, age, backups, locations, pending_requests};
 use crate::cluster::condition;
 use crate::document::{Header, OperatorDocument, StatusDocument};
@@ -22,12 +22,8 @@ use crate::text::one_line;
 pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
     let status = &document.status;
     let mut sections = vec![summary(document, now)];
-    if !status.conditions.is_empty() {
-        sections.push(conditions(status, now));
-    }
-    if !status.nodes.is_empty() {
-        sections.push(nodes(document, now));
-    }
+    sections.extend(conditions(status, now));
+    sections.extend(nodes(document, now));
     sections.extend(locations::groups(&status.replica_groups));
     sections.extend(locations::nodes(status));
     sections.extend(
@@ -103,12 +99,8 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         desired.durability,
         desired.failover_mode,
     );
-    let unreconciled = || "not reconciled by the operator yet".to_owned();
-    let mut rows = vec![
-        ("Cluster", what),
-        ("Status", status.phase.clone().unwrap_or_else(unreconciled)),
-    ];
-    rows.extend(status.why.clone().map(|why| ("Why", why)));
+    let mut rows = vec![("Cluster", what)];
+    rows.extend(headline(status.phase.as_deref(), status.why.as_deref()));
     rows.extend(status.site.iter().flat_map(locations::site_summary));
     if status
         .site
@@ -147,6 +139,13 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         rows.push(("Note", text.into()));
     }
     pairs(rows)
+}
+
+/// The rows for `status.phase` and `status.why`.
+pub(super) fn headline(phase: Option<&str>, why: Option<&str>) -> Vec<(&'static str, String)> {
+    let phase = phase.unwrap_or("not reconciled by the operator yet");
+    let why = why.map(|why| ("Why", why.to_owned()));
+    Vec::from_iter([("Status", phase.to_owned())].into_iter().chain(why))
 }
 
 fn mirror(status: &MirrorStatus) -> impl Iterator<Item = (&'static str, String)> {
@@ -215,7 +214,7 @@ fn operators(operators: Option<&[OperatorDocument]>, now: Timestamp) -> Option<S
     )
 }
 
-fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> String {
+fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> Option<String> {
     let rows = status.conditions.iter().map(|condition| {
         vec![
             condition.type_.clone(),
@@ -225,10 +224,10 @@ fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> String {
             condition.message.clone(),
         ]
     });
-    table(&["CONDITION", "STATUS", "REASON", "SINCE", "MESSAGE"], rows)
+    section(&["CONDITION", "STATUS", "REASON", "SINCE", "MESSAGE"], rows)
 }
 
-fn nodes(document: &StatusDocument, now: Timestamp) -> String {
+fn nodes(document: &StatusDocument, now: Timestamp) -> Option<String> {
     let row = |node: &NodeStatus| {
         let role = node.role.as_str();
         let fenced = document.desired.fenced.contains(&node.name);
@@ -261,7 +260,7 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> String {
         "PROMOTABLE",
         "REASON",
     ];
-    table(&columns, document.status.nodes.iter().map(row))
+    section(&columns, document.status.nodes.iter().map(row))
 }
 
 fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
@@ -288,7 +287,7 @@ fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
         "LAST-DAMAGE",
         "FINDINGS",
     ];
-    (!scrubs.is_empty()).then(|| table(&columns, rows))
+    section(&columns, rows)
 }
 
 fn snippet(snippet: &Snippet) -> String {
@@ -330,9 +329,6 @@ pub(super) fn options(header: &Header, options: &[OptionStatus]) -> Option<Strin
 }
 
 fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
-    if failovers.is_empty() {
-        return None;
-    }
     let ms = |time: Option<i64>| time.map_or(NONE.to_owned(), |ms| format!("{ms}ms"));
     let rows = failovers.iter().map(|failover| {
         vec![
@@ -364,13 +360,10 @@ fn failovers(failovers: &[FailoverStatus], now: Timestamp) -> Option<String> {
         "TOTAL",
         "UNAVAILABLE",
     ];
-    Some(table(&columns, rows))
+    section(&columns, rows)
 }
 
 fn requests(requests: &[OrderStatus], now: Timestamp) -> Option<String> {
-    if requests.is_empty() {
-        return None;
-    }
     let rows = requests.iter().map(|request| {
         vec![
             request.order.clone(),
@@ -380,16 +373,10 @@ fn requests(requests: &[OrderStatus], now: Timestamp) -> Option<String> {
             request.reason.clone(),
         ]
     });
-    Some(table(
-        &["REQUEST", "OUTCOME", "AGO", "VALUE", "REASON"],
-        rows,
-    ))
+    section(&["REQUEST", "OUTCOME", "AGO", "VALUE", "REASON"], rows)
 }
 
 fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
-    if losses.is_empty() {
-        return None;
-    }
     let rows = losses.iter().map(|loss| {
         let up_to = loss
             .loses_up_to
@@ -404,5 +391,5 @@ fn losses(losses: &[DataLoss], now: Timestamp) -> Option<String> {
         ]
     });
     let columns = ["DATA-LOSS", "AGO", "PROMOTED", "LOST", "BY", "WHY"];
-    Some(table(&columns, rows))
+    section(&columns, rows)
 }

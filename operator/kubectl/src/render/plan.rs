@@ -2,7 +2,7 @@
 
 use standby_api::{UpgradeState, UpgradeStatus};
 
-use super::cluster::options;
+use super::cluster::{headline, options};
 use super::pending_requests;
 use super::table::{pairs, table};
 use crate::document::PlanDocument;
@@ -10,15 +10,8 @@ use crate::text::one_line;
 
 /// Renders the operator's next steps with their reasons.
 pub(super) fn plan(document: &PlanDocument) -> String {
-    let unreconciled = || "not reconciled by the operator yet".to_owned();
-    let mut rows = vec![
-        ("Cluster", document.header.full_name()),
-        (
-            "Status",
-            document.phase.clone().unwrap_or_else(unreconciled),
-        ),
-    ];
-    rows.extend(document.why.clone().map(|why| ("Why", why)));
+    let mut rows = vec![("Cluster", document.header.full_name())];
+    rows.extend(headline(document.phase.as_deref(), document.why.as_deref()));
     if document.paused {
         let text = "yes: no step is executed until `kubectl standby resume`";
         rows.push(("Paused", text.into()));

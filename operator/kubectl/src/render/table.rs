@@ -25,6 +25,12 @@ pub(super) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     finish(&mut table)
 }
 
+/// Renders a table, unless it has no rows.
+pub(super) fn section(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Option<String> {
+    let mut rows = rows.peekable();
+    rows.peek().is_some().then(|| table(header, rows))
+}
+
 /// Renders aligned key-value pairs.
 pub(super) fn pairs(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {
     let mut table = borderless();
