@@ -19,6 +19,7 @@ use self::container::container;
 pub use self::hash::{LAYOUT_VERSION, built_from};
 use self::scheduling::{affinity, spread, tolerations};
 pub use self::scheduling::{allow_shared_host, pin_to_volume, requires_host_spread, tolerates};
+pub use self::volumes::references;
 use self::volumes::volumes;
 use super::{limits, meta};
 use crate::spec::groups::member_of;

@@ -13,7 +13,8 @@ use super::references::{self, Reference};
 /// The name of the node's container.
 pub const CONTAINER: &str = "node";
 
-const ROOT: &str = "spec.podTemplate";
+/// The path of the overlay in the manifest.
+pub const ROOT: &str = "spec.podTemplate";
 const SPEC: &str = "spec.podTemplate.spec";
 
 /// The pod fields that the operator owns, with the field to set instead.

@@ -27,7 +27,7 @@ pub struct Reference<'a> {
     /// The object's name.
     pub name: &'a String,
     /// The keys that it must have.
-    pub keys: Vec<&'a String>,
+    pub keys: Vec<&'a str>,
 }
 
 /// What `spec` needs. The kubelet skips a volume that no container mounts.
@@ -50,15 +50,15 @@ pub(super) fn of(spec: &PodSpec) -> Vec<Reference<'_>> {
 fn required<'a>(
     kind: Kind,
     name: &'a String,
-    keys: Vec<&'a String>,
+    keys: Vec<&'a str>,
     optional: Option<bool>,
 ) -> Option<Reference<'a>> {
     (optional != Some(true)).then_some(Reference { kind, name, keys })
 }
 
 fn of_volume(volume: &Volume) -> Vec<Reference<'_>> {
-    fn keys(items: Option<&[KeyToPath]>) -> Vec<&String> {
-        items.into_iter().flatten().map(|item| &item.key).collect()
+    fn keys(items: Option<&[KeyToPath]>) -> Vec<&str> {
+        items.into_iter().flatten().map(|item| &*item.key).collect()
     }
     let mut all = Vec::new();
     if let Some(secret) = &volume.secret

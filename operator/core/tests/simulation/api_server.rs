@@ -13,7 +13,7 @@ use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWri
 use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, Task};
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
 use standby_operator_core::spec::last_healthy::Revision;
-use standby_operator_core::spec::references::Kind;
+use standby_operator_core::spec::references::Reference;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::{Impact, Writer};
 
@@ -164,15 +164,15 @@ impl Sim {
             self.events.extend(events);
         }
         self.run_own_batch(schedule.actions);
-        self.check_user_secrets();
+        self.check_user_objects();
         self.resource.status = Some(schedule.status);
         self.status_at = moment.now;
     }
 
     /// Reports a missing Secret, as the operator does when it applies the objects of the spec.
-    fn check_user_secrets(&mut self) {
+    fn check_user_objects(&mut self) {
         let now = self.now();
-        let problem = self.missing_user_secret(self.spec());
+        let problem = self.missing_user_object(self.spec());
         let refusals = self.operator.reconciler.refusals();
         match problem {
             Some(problem) => refusals.refused(Writer::Objects, Impact::Indirect, problem, now),
@@ -181,33 +181,14 @@ impl Sim {
     }
 
     /// The operator's message about the first object that `cluster` names and that does not exist.
-    fn missing_user_secret(&self, cluster: &ValidatedCluster) -> Option<String> {
-        let server = cluster.pod.tls.server_secret.as_ref();
-        let client_ca = cluster.pod.tls.client_ca_secret.as_ref();
-        let password = cluster.pod.interface_options.root_password.as_ref();
-        let named = [
-            ("spec.tls.serverSecret", server.map(|secret| &secret.name)),
-            (
-                "spec.tls.clientCASecret",
-                client_ca.map(|secret| &secret.name),
-            ),
-            (
-                "spec.etcd.auth.rootPasswordSecret",
-                password.map(|secret| &secret.name),
-            ),
-        ];
-        let named = named.map(|(field, name)| (field, Kind::Secret, name));
-        let mounted = cluster.pod.template.references().into_iter();
-        let mounted = mounted.map(|object| ("spec.podTemplate", object.kind, Some(object.name)));
-        named
-            .into_iter()
-            .chain(mounted)
-            .find_map(|(field, kind, name)| {
-                let name = name.filter(|name| self.missing_secrets.contains(*name))?;
-                Some(format!(
-                    "{field}: {kind} {name} does not exist, so new pods cannot start"
-                ))
-            })
+    fn missing_user_object(&self, cluster: &ValidatedCluster) -> Option<String> {
+        let mut references =
+            standby_operator_core::resources::pod::references(&cluster.pod).into_iter();
+        let (field, Reference { kind, name, .. }) =
+            references.find(|(_, object)| self.missing_secrets.contains(object.name))?;
+        Some(format!(
+            "{field}: {kind} {name} does not exist, so new pods cannot start"
+        ))
     }
 
     /// Executes the actions that concern the nodes that may take over, and reports the outcome.
@@ -366,7 +347,7 @@ impl Sim {
 
     /// The dry run of the successor of the node's pod, which the quotas still count.
     fn check_replacement(&self, node: &str, revision: Revision) -> Result<(), String> {
-        if let Some(why) = self.missing_user_secret(self.spec().for_node(node).at(revision)) {
+        if let Some(why) = self.missing_user_object(self.spec().for_node(node).at(revision)) {
             return Err(format!("pod {node} is kept: {why}"));
         }
         let new = pod(self.spec().for_node(node).at(revision), node, None);

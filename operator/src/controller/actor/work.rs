@@ -16,7 +16,7 @@ use super::telemetry;
 use crate::context::Context;
 use crate::controller::apply::pki::Revocation;
 use crate::controller::apply::{
-    StepError, actions, adopt, endpoints, pki, status, storage, user_secrets,
+    StepError, actions, adopt, endpoints, pki, status, storage, user_objects,
 };
 use crate::controller::observe::{Orphan, Volumes};
 use crate::k8s::call::BACKGROUND;
@@ -186,7 +186,7 @@ pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
     let mut done = WorkDone::default();
     Box::pin(steps(context, key, &work, &mut done)).await;
     if let Some(supplied) = &work.supplied {
-        let read = user_secrets::expiries(context, &work.cluster, supplied).await;
+        let read = user_objects::expiries(context, &work.cluster, supplied).await;
         done.expiries = done.check(context, "certificates", read);
         if let Some(read) = &done.expiries {
             context.metrics.per_cluster.record_supplied(key, read);

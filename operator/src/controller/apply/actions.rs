@@ -24,7 +24,7 @@ use tracing::{info, warn};
 use super::objects::{Object, apply_own, create, exactly, ignore_gone};
 use super::pki::ApplyOutcome;
 use super::services::apply_service;
-use super::{StepError, feed, finalizers, pki, pods, storage, user_secrets, view};
+use super::{StepError, feed, finalizers, pki, pods, storage, user_objects, view};
 use crate::context::Context;
 use crate::controller::observe::record_eligible_hosts;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
@@ -59,7 +59,7 @@ pub async fn objects(
         Some(wanted) => apply_own(context, cluster, &wanted).await,
         None => remove::<NetworkPolicy>(context, cluster).await,
     });
-    outcome.check(user_secrets::check(context, cluster).await);
+    outcome.check(user_objects::check(context, cluster).await);
     pods::mark_evictable(context, cluster).await;
     Ok(outcome)
 }

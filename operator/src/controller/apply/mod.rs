@@ -17,7 +17,7 @@ pub mod routes;
 pub mod services;
 pub mod status;
 pub mod storage;
-pub mod user_secrets;
+pub mod user_objects;
 pub mod view;
 
 #[cfg(test)]

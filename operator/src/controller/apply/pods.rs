@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::objects::{self, ignore_gone};
 use super::storage::volume_affinity;
-use super::{StepError, user_secrets};
+use super::{StepError, user_objects};
 use crate::context::Context;
 use crate::controller::observe::{Volumes, record_eligible_hosts};
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
@@ -87,7 +87,7 @@ pub(super) async fn check_replacement(
 ) -> Result<(), StepError> {
     let cluster = cluster.for_node(node).at(revision);
     // The API server accepts a pod whose Secret is missing, but that pod never starts.
-    match user_secrets::check(context, cluster).await {
+    match user_objects::check(context, cluster).await {
         Err(error @ StepError::UserObject { .. }) => {
             let (node, why) = (node.to_owned(), error.to_string());
             return Err(StepError::PodCannotStart { node, why });

@@ -7,6 +7,9 @@ use k8s_openapi::api::core::v1::{
 
 use crate::resources::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_PRIVATE};
 use crate::resources::{limits, secret};
+use crate::spec::pod_settings::PodSettings;
+use crate::spec::pod_template;
+use crate::spec::references::{Kind, Reference};
 use crate::spec::validate::ValidatedCluster;
 
 const VOLUME_DATA: &str = "data";
@@ -73,6 +76,27 @@ fn secrets(cluster: &ValidatedCluster, pod: &str) -> Vec<SecretMount> {
         let auth = SecretMount::new("standby-auth", limits::AUTH_DIR, &secret.name);
         all.push(auth.with_key(&secret.key, limits::ROOT_PASSWORD_FILE));
     }
+    all
+}
+
+/// The user's objects without which a pod cannot start, each with the field that names it.
+#[must_use]
+pub fn references(pod: &PodSettings) -> Vec<(&'static str, Reference<'_>)> {
+    let (mut all, kind) = (Vec::new(), Kind::Secret);
+    let mut add = |field, name, keys| all.push((field, Reference { kind, name, keys }));
+    if let Some(secret) = &pod.tls.server_secret {
+        let keys = vec![KEY_CERTIFICATE, KEY_PRIVATE];
+        add("spec.tls.serverSecret", &secret.name, keys);
+    }
+    if let Some(secret) = &pod.tls.client_ca_secret {
+        add("spec.tls.clientCASecret", &secret.name, vec![&secret.key]);
+    }
+    if let Some(secret) = &pod.interface_options.root_password {
+        let field = "spec.etcd.auth.rootPasswordSecret";
+        add(field, &secret.name, vec![&secret.key]);
+    }
+    let of_template = pod.template.references().into_iter();
+    all.extend(of_template.map(|object| (pod_template::ROOT, object)));
     all
 }
 

@@ -1,6 +1,9 @@
 //! Checks the Secrets and `ConfigMap`s that the spec names. A pod that lacks one only stays in
 //! `ContainerCreating`, and its status does not say why. Nor does the operator renew the certificates in them.
 
+use std::collections::BTreeMap;
+
+use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use kube::api::Api;
 use rustls::InconsistentKeys;
@@ -8,8 +11,9 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use standby_operator_core::resources::expiry::{Expiry, Supplied};
-use standby_operator_core::resources::meta;
 use standby_operator_core::resources::secret::{KEY_CERTIFICATE, KEY_PRIVATE};
+use standby_operator_core::resources::{meta, pod};
+use standby_operator_core::spec::pod_template;
 use standby_operator_core::spec::references::{Kind, Reference};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
@@ -18,76 +22,50 @@ use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
 use crate::k8s::find::Find as _;
 
+type Data = BTreeMap<String, ByteString>;
+
 /// Fails if an object is missing, lacks a key that the pods mount, or has another certificate's key.
 pub(super) async fn check(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
-    let mut needed = Vec::new();
-    if let Some(secret) = &cluster.pod.tls.server_secret {
-        let keys = vec![KEY_CERTIFICATE, KEY_PRIVATE];
-        needed.push(("spec.tls.serverSecret", &secret.name, keys));
-    }
-    if let Some(secret) = &cluster.pod.tls.client_ca_secret {
-        let keys = vec![secret.key.as_str()];
-        needed.push(("spec.tls.clientCASecret", &secret.name, keys));
-    }
-    if let Some(secret) = &cluster.pod.interface_options.root_password {
-        let keys = vec![secret.key.as_str()];
-        needed.push(("spec.etcd.auth.rootPasswordSecret", &secret.name, keys));
-    }
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    for (field, name, keys) in needed {
-        let what = format!("read Secret {name}");
-        let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
-        if let Some(problem) = problem(found, &keys) {
+    for (field, Reference { kind, name, keys }) in pod::references(&cluster.pod) {
+        let data = read(context, &cluster.namespace, kind, name).await?;
+        // The operator does not know what the user's containers read.
+        let checks_values = field != pod_template::ROOT;
+        if let Some(problem) = problem(data, &keys, checks_values) {
+            let name = name.clone();
             return Err(StepError::UserObject {
                 field,
-                kind: Kind::Secret,
-                name: name.clone(),
+                kind,
+                name,
                 problem,
             });
         }
     }
-    for reference in cluster.pod.template.references() {
-        check_reference(context, &cluster.namespace, reference).await?;
-    }
     Ok(())
 }
 
-/// The operator does not know what the user's containers read, so an empty value counts as present.
-async fn check_reference(
+/// The data of an object, if it exists.
+async fn read(
     context: &Context,
     namespace: &str,
-    Reference { kind, name, keys }: Reference<'_>,
-) -> Result<(), StepError> {
+    kind: Kind,
+    name: &str,
+) -> Result<Option<Data>, StepError> {
     let (client, what) = (context.client.clone(), format!("read {kind} {name}"));
-    let present: Option<Vec<String>> = match kind {
+    Ok(match kind {
         Kind::Secret => {
             let secrets: Api<Secret> = Api::namespaced(client, namespace);
             let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
-            found.map(|secret| secret.data.unwrap_or_default().into_keys().collect())
+            found.map(|secret| secret.data.unwrap_or_default())
         }
         Kind::ConfigMap => {
             let maps: Api<ConfigMap> = Api::namespaced(client, namespace);
             let found = call_api(BACKGROUND, what, maps.find(name)).await?;
             found.map(|map| {
-                let binary = map.binary_data.unwrap_or_default().into_keys();
-                binary
-                    .chain(map.data.unwrap_or_default().into_keys())
-                    .collect()
+                let texts = map.data.into_iter().flatten();
+                let texts = texts.map(|(key, text)| (key, ByteString(text.into())));
+                texts.chain(map.binary_data.unwrap_or_default()).collect()
             })
         }
-    };
-    let problem = match present {
-        None => "does not exist".to_owned(),
-        Some(present) => match keys.into_iter().find(|key| !present.contains(key)) {
-            Some(missing) => format!("has no {missing}"),
-            None => return Ok(()),
-        },
-    };
-    Err(StepError::UserObject {
-        field: "spec.podTemplate",
-        kind,
-        name: name.clone(),
-        problem,
     })
 }
 
@@ -109,17 +87,17 @@ pub async fn expiries(
     Ok(read)
 }
 
-fn problem(secret: Option<Secret>, keys: &[&str]) -> Option<String> {
-    let Some(secret) = secret else {
+fn problem(data: Option<Data>, keys: &[&str], checks_values: bool) -> Option<String> {
+    let Some(data) = data else {
         return Some("does not exist".to_owned());
     };
-    let data = secret.data.unwrap_or_default();
-    let is_missing = |key: &&&str| data.get(**key).is_none_or(|value| value.0.is_empty());
+    let is_empty = |value: &ByteString| checks_values && value.0.is_empty();
+    let is_missing = |key: &&&str| data.get(**key).is_none_or(is_empty);
     if let Some(missing) = keys.iter().find(is_missing) {
         return Some(format!("has no {missing}"));
     }
     let pair = data.get(KEY_CERTIFICATE).zip(data.get(KEY_PRIVATE));
-    let (certificate, key) = pair.filter(|_| keys.contains(&KEY_PRIVATE))?;
+    let (certificate, key) = pair.filter(|_| checks_values && keys.contains(&KEY_PRIVATE))?;
     is_mismatch(&certificate.0, &key.0).then(|| {
         format!(
             "has a {KEY_PRIVATE} that does not belong to the first certificate in {KEY_CERTIFICATE}"

@@ -1,10 +1,8 @@
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
-use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use standby_operator_core::resources::pki::Authority;
 use standby_operator_core::resources::secret;
+use standby_operator_core::spec::validate::{Settings, validate};
 
 use super::*;
 use crate::test_support::{cluster, context, failure, serve};
@@ -31,6 +29,9 @@ async fn missing_secret_or_key_is_named() {
         .await
         .unwrap_err();
     assert!(error.contains("has no tls.key"), "{error}");
+    let empty = secret(json!({"tls.crt": "eA==", "tls.key": ""}));
+    let error = checked(200, empty).await.unwrap_err();
+    assert!(error.contains("has no tls.key"), "{error}");
     let complete = secret(json!({"tls.crt": "eA==", "tls.key": "eA=="}));
     assert_eq!(checked(200, complete).await, Ok(()));
 }
@@ -50,9 +51,27 @@ async fn a_certificate_beside_another_key_is_named() {
     assert!(error.contains("tls.key that does not belong"), "{error}");
 }
 
+/// A cluster whose pod template mounts the key `crl` of the object `ours`.
+fn mounting(kind: Kind) -> ValidatedCluster {
+    let items = json!([{"key": "crl", "path": "crl"}]);
+    let volume = match kind {
+        Kind::Secret => json!({"name": "own", "secret": {"secretName": "ours", "items": items}}),
+        Kind::ConfigMap => json!({"name": "own", "configMap": {"name": "ours", "items": items}}),
+    };
+    let node = json!({"name": "node", "volumeMounts": [{"name": "own", "mountPath": "/own"}]});
+    let template = json!({"spec": {"volumes": [volume], "containers": [node]}});
+    let resource = json!({
+        "apiVersion": "standby.dev/v1alpha1",
+        "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop", "uid": "1"},
+        "spec": {"storage": {"size": "1Gi"}, "podTemplate": template},
+    });
+    let resource = serde_json::from_value(resource).unwrap();
+    validate(&resource, &Settings::default(), None).unwrap()
+}
+
 #[tokio::test]
 async fn a_missing_object_or_key_of_the_pod_template_is_named() {
-    let (name, key) = ("ours".to_owned(), "crl".to_owned());
     let with = |field: &str| json!({"metadata": {"name": "ours"}, field: {"crl": ""}});
     let empty = json!({"metadata": {"name": "ours"}});
     for (kind, code, body, problem) in [
@@ -74,15 +93,11 @@ async fn a_missing_object_or_key_of_the_pod_template_is_named() {
         (Kind::Secret, 200, with("data"), None),
     ] {
         let (context, mut server) = context();
-        let reference = Reference {
-            kind,
-            name: &name,
-            keys: vec![&key],
-        };
-        let checked = check_reference(&context, "shop", reference);
+        let cluster = mounting(kind);
+        let checked = check(&context, &cluster);
         let (result, _) = tokio::join!(checked, serve(&mut server, code, body));
         let expected =
-            problem.map(|it| format!("spec.podTemplate: {it}, so new pods cannot start"));
+            problem.map(|problem| format!("spec.podTemplate: {problem}, so new pods cannot start"));
         assert_eq!(result.err().map(|error| error.to_string()), expected);
     }
 }
