@@ -3,12 +3,13 @@
 mod bounds;
 
 use jiff::Timestamp;
+use standby_api::reasons::SiteReason;
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View, ViewError};
 use standby_operator_core::model::{
-    Capabilities, CpuPressure, FeedFailure, FeedReport, FeedState, KvHash, LinkLoss, LinkState,
-    MtuProbes, NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass,
-    ScrubReport, SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
+    Capabilities, CpuPressure, FeedReport, FeedState, KvHash, LinkLoss, LinkState, MtuProbes,
+    NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport,
+    SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
 };
 
 /// A malformed report.
@@ -214,19 +215,18 @@ fn subscription(feed: v1::Subscription) -> Subscription {
     }
 }
 
-fn feed_failure(failure: v1::FeedFailure) -> Option<FeedFailure> {
+fn feed_failure(failure: v1::FeedFailure) -> Option<SiteReason> {
     Some(match failure {
         v1::FeedFailure::None => return None,
-        v1::FeedFailure::Unreachable => FeedFailure::Unreachable,
-        v1::FeedFailure::Behind => FeedFailure::Behind,
-        v1::FeedFailure::Diverged => FeedFailure::Diverged,
-        v1::FeedFailure::OtherCluster => FeedFailure::OtherCluster,
-        v1::FeedFailure::OtherInterface => FeedFailure::OtherInterface,
-        v1::FeedFailure::NewerFormat => FeedFailure::NewerFormat,
-        v1::FeedFailure::SiteNotListed => FeedFailure::SiteNotListed,
-        v1::FeedFailure::NoCredential => FeedFailure::NoCredential,
-        v1::FeedFailure::CertificateRejected => FeedFailure::CertificateRejected,
-        v1::FeedFailure::CertificateExpired => FeedFailure::CertificateExpired,
+        v1::FeedFailure::Unreachable => SiteReason::SourceUnreachable,
+        v1::FeedFailure::Behind => SiteReason::SourceBehind,
+        v1::FeedFailure::Diverged => SiteReason::Diverged,
+        v1::FeedFailure::OtherCluster | v1::FeedFailure::OtherInterface => SiteReason::ForeignFeed,
+        v1::FeedFailure::NewerFormat => SiteReason::NewerFormat,
+        v1::FeedFailure::SiteNotListed => SiteReason::SiteNotListed,
+        v1::FeedFailure::NoCredential => SiteReason::SecretMissing,
+        v1::FeedFailure::CertificateRejected => SiteReason::CertificateRejected,
+        v1::FeedFailure::CertificateExpired => SiteReason::CertificateExpired,
     })
 }
 

@@ -7,8 +7,10 @@ string_enum! {
     ///
     /// Conditions use it as their reason when no more specific one applies. It is not the value of `.status.phase`,
     /// which is a human-readable summary.
+    #[derive(Default)]
     Phase {
         /// The recorded view has not been read yet.
+        #[default]
         ViewUnknown = "ViewUnknown",
         /// There is no view, and not every node has reported that its volume is new.
         AwaitingNodes = "AwaitingNodes",

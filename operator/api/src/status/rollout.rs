@@ -63,19 +63,6 @@ pub struct UpgradeStatus {
     pub message: String,
 }
 
-impl UpgradeStatus {
-    /// An upgrade to `image` that has been in `state` from `since` on.
-    #[must_use]
-    pub fn new(image: impl Into<String>, state: UpgradeState, since: Time) -> Self {
-        Self {
-            image: image.into(),
-            state: state.to_string(),
-            since,
-            message: String::new(),
-        }
-    }
-}
-
 string_enum! {
     /// The values of `status.rollout.upgrade.state`.
     UpgradeState {

@@ -166,7 +166,7 @@ fn unused_volumes(ctx: Context<'_>) -> BTreeSet<String> {
             .is_some_and(|pod| pod.container.found_foreign_volume());
         facts.pvc_created_for_cluster
             && !is_foreign
-            && !has_other_interface(observation, facts)
+            && !has_other_interface(facts)
             && facts.report.as_ref().is_none_or(is_unremarkable)
     };
     observation

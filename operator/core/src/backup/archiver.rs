@@ -48,7 +48,8 @@ impl Inputs<'_> {
     pub(super) fn archiver_failure(self) -> Option<State> {
         let (reason, message) = self.report()?.failure.as_ref()?;
         let store = &self.cluster.backups.archive.as_ref()?.store;
-        Some(failure::describe(reason, message, ARCHIVE_STORE, store))
+        let reported = State::reported(reason, message);
+        Some(failure::describe(&reported, ARCHIVE_STORE, store))
     }
 
     pub(super) fn sources(self) -> Vec<(String, String)> {

@@ -10,10 +10,17 @@ use super::State;
 
 /// The path of the archive's store in the manifest.
 pub(super) const ARCHIVE_STORE: &str = "spec.backup.store";
+const NO_SECRET: &str = "it does not exist, or holds no key";
 
 /// Describes a failure with `store`, which is at `path` in the manifest.
-pub(super) fn describe(reason: &str, message: &str, path: &str, store: &Store) -> State {
-    let mut message = without_xml(message);
+pub(super) fn describe(reported: &State, path: &str, store: &Store) -> State {
+    let mut message = without_xml(&reported.message);
+    // The kubelet mounts a missing Secret as an empty directory, so the node lists no keys.
+    if message.starts_with("--encryption-dir") && message.ends_with("its keys []") {
+        message = format!("--encryption-dir: {NO_SECRET}");
+    } else if store.credentials_secret.is_some() && message.contains("; they have [].") {
+        message = format!("--credentials-dir: {NO_SECRET}");
+    }
     for (flag, field, secret) in [
         (
             "--encryption-dir",
@@ -40,16 +47,12 @@ pub(super) fn describe(reason: &str, message: &str, path: &str, store: &Store) -
         let secret = secret
             .as_ref()
             .map_or_default(|secret| format!(" (Secret {})", secret.name));
-        // The kubelet mounts a missing Secret as an empty directory, so the node lists no keys.
-        if message.starts_with(flag) && message.ends_with("its keys []") {
-            message = format!("{flag}: it does not exist, or holds no key");
-        }
         message = message.replace(flag, &format!("{path}.{field}{secret}"));
     }
-    if reason == Reason::BucketNotFound.as_str() {
+    if reported.reason == Reason::BucketNotFound {
         message = format!("{message}; create it, or correct {path}.url");
     }
-    State::reported(reason, &message)
+    State::fails(reported.reason, message)
 }
 
 /// Keeps the code and the message of an XML response. The rest has IDs that differ with each request.

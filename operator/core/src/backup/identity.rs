@@ -6,8 +6,8 @@
 use jiff::SignedDuration;
 use standby_api::reasons::BackupReason;
 
-use super::Inputs;
 use super::limits::{IDENTITY_RETRY_MAX_MINUTES, IDENTITY_RETRY_MIN_SECONDS};
+use super::{Inputs, restore};
 use crate::model::TaskPod;
 use crate::resources::backup::{Task, TaskObjects};
 use crate::status::Aspect;
@@ -18,22 +18,17 @@ pub(super) const WHY: &str = "it may have missed its workload identity";
 impl Inputs<'_> {
     /// Whether the pod of `task` has been unable to use its store for long enough to be recreated.
     pub(super) fn may_lack_identity(self, task: Task, pod: &TaskPod, wanted: &TaskObjects) -> bool {
-        let (reason, condition) = match task {
+        let (failure, condition) = match task {
             // An archiver that has listed the store has its identity, and may hold unsaved entries.
-            Task::Archive => {
-                let report = self.report().filter(|report| report.catalog.is_none());
-                let failure = report.and_then(|report| report.failure.as_ref());
-                (failure.map(|(reason, _)| reason), Aspect::Backups)
-            }
+            Task::Archive if self.catalog().is_none() => (self.archiver_failure(), Aspect::Backups),
             // A restore that is running may be making progress, so only one that has exited counts.
-            Task::Restore => {
-                let exit = pod.exit.as_ref().filter(|_| !pod.running);
-                (exit.map(|exit| &exit.reason), Aspect::Restore)
+            Task::Restore if let Some(exit) = pod.exit.as_ref().filter(|_| !pod.running) => {
+                (Some(restore::failure(self, exit)), Aspect::Restore)
             }
-            Task::Verify | Task::Mirror => return false,
+            _ => return false,
         };
         let is_refused = matches!(
-            reason.and_then(|reason| reason.parse().ok()),
+            failure.map(|failure| failure.reason),
             Some(BackupReason::AccessDenied | BackupReason::StoreUnreachable)
         );
         let age = self.moment.wall.duration_since(pod.created_at);

@@ -145,9 +145,7 @@ impl Pass<'_> {
         let now = self.inputs.moment.now;
         let works = matches!(state.reason, Reason::Mirroring | Reason::CuttingOver);
         *troubled_since = troubled_since.or(Some(now)).filter(|_| !works);
-        let stalled = self.inputs.previous_condition(Aspect::Stall);
-        let was_stalled =
-            stalled.is_some_and(|condition| condition.reason == Reason::RestoreFailed.as_str());
+        let was_stalled = self.inputs.had(Aspect::Stall, Reason::RestoreFailed);
         let tolerated = Micros::from_millis(TROUBLE_TOLERATED_MS);
         let is_recent = !was_stalled && troubled_since.is_some_and(|at| now.since(at) < tolerated);
         let may_pass = matches!(

@@ -192,6 +192,11 @@ impl<'a> Inputs<'a> {
         aspect.condition(self.previous?)
     }
 
+    fn had(self, aspect: Aspect, reason: BackupReason) -> bool {
+        self.previous
+            .is_some_and(|status| aspect.had(reason, status))
+    }
+
     /// Why a task's pod does not run, as far as Kubernetes says, in a sentence about that pod.
     fn why_not_running(self, task: Task) -> Option<String> {
         let name = task.pod_name(&self.cluster.name);
@@ -260,7 +265,6 @@ impl Pass<'_> {
     /// Sets the state of `aspect`, and returns whether its reason has changed.
     fn report(&mut self, aspect: Aspect, state: &State) -> bool {
         self.problems.set(aspect, state.clone());
-        let previous = self.inputs.previous_condition(aspect);
-        previous.is_none_or(|previous| previous.reason != state.reason.as_str())
+        !self.inputs.had(aspect, state.reason)
     }
 }

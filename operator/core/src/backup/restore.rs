@@ -230,9 +230,10 @@ fn success(inputs: Inputs<'_>, exit: &Exit) -> State {
     State::holds(Reason::Restored, message)
 }
 
-fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+pub(super) fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     let backups = &inputs.cluster.backups;
-    if backups.restores_if_present && exit.reason == Reason::ArchiveAmbiguous.as_str() {
+    let reported = State::reported(&exit.reason, &exit.message);
+    if backups.restores_if_present && reported.reason == Reason::ArchiveAmbiguous {
         let fix = "backup.onCreate cannot choose: delete the cluster, and create it again with \
                    spec.bootstrap.restore.clusterId";
         return State::fails(Reason::ArchiveAmbiguous, format!("{fix}; {}", exit.message));
@@ -253,8 +254,8 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
         None => (backups.archive.as_ref()).map(|archive| (ARCHIVE_STORE, &archive.store)),
     };
     match store {
-        Some((path, store)) => describe(&exit.reason, &exit.message, path, store),
-        None => State::reported(&exit.reason, &exit.message),
+        Some((path, store)) => describe(&reported, path, store),
+        None => reported,
     }
 }
 

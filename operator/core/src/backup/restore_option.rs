@@ -57,12 +57,9 @@ impl Pass<'_> {
             ("if no in-sync node comes back,", "")
         };
         // A restore reads the store with the archiver's settings, but needs no node.
-        let failure = inputs.report().and_then(|report| report.failure.as_ref());
-        let obstacle = failure
-            .filter(|(reason, _)| reason != BackupReason::SourceUnreachable.as_str())
-            .map_or_else(String::new, |(reason, _)| {
-                format!(" check the archiver's failure ({reason}), and")
-            });
+        let obstacle = (inputs.archiver_failure().map(|failure| failure.reason))
+            .filter(|reason| *reason != BackupReason::SourceUnreachable)
+            .map_or_default(|reason| format!(" check the archiver's failure ({reason}), and"));
         let advice = format!("{premise}{obstacle} restore the backup at {location}");
         let option = OptionStatus {
             action: ACTION.to_owned(),

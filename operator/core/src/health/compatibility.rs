@@ -1,74 +1,45 @@
 //! Whether a node's image and volume fit its cluster. Only the administrator can fix a mismatch.
 
-use standby_api::reasons::{ConditionReason, EventReason};
+use standby_api::reasons::ConditionReason as Reason;
 use standby_core::OTHER_INTERFACE_MESSAGE;
 
-use crate::model::{NodeFacts, NodeReport, Observation};
+use crate::model::{Aspect, NodeFacts, Observation, Problem};
 
-/// Why a node cannot work in its cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Mismatch {
-    /// The node's build does not support this format level.
-    Image(u32),
-    /// The volume holds data of another interface, and the node exited with this message.
-    Volume(String),
-}
-
-impl Mismatch {
-    /// The mismatch of a node, if it has one.
-    pub(crate) fn of(observation: &Observation, facts: &NodeFacts) -> Option<Self> {
-        if let Some(report) = facts.live() {
-            return Self::in_report(observation, report);
-        }
-        // A node that refuses to start sends no report, so its last words are the only evidence.
-        let message = &facts.active_pod()?.container.termination_message;
-        message
-            .contains(OTHER_INTERFACE_MESSAGE)
-            .then(|| Self::Volume(message.clone()))
-    }
-
-    /// The mismatch of a node that runs.
-    pub(crate) fn in_report(observation: &Observation, report: &NodeReport) -> Option<Self> {
+/// Why the node `name` cannot work in its cluster, with the fix.
+pub(crate) fn mismatch(
+    observation: &Observation,
+    name: &str,
+    facts: &NodeFacts,
+) -> Option<Problem> {
+    if let Some(report) = facts.live() {
         let level = observation.level();
-        (!report.supports_level(level)).then_some(Self::Image(level))
-    }
-
-    /// The problem and its fix, in a sentence about the node `name`.
-    pub(crate) fn describe(&self, name: &str) -> String {
-        match self {
-            Self::Image(level) => format!(
+        return (!report.supports_level(level)).then(|| {
+            let message = format!(
                 "the image of {name} does not support format level {level}; set spec.image to a \
                  newer node image"
-            ),
-            Self::Volume(message) => format!(
-                "{name} does not start: {message}; its PVC is kept even if this cluster is \
-                 deleted, so create the cluster again with the other spec.interface, or delete \
-                 the PVC {name} and its pod if that data is not needed"
-            ),
-        }
+            );
+            Aspect::Stall.problem(Reason::UnsupportedImage, message)
+        });
     }
-
-    pub(crate) fn reasons(&self) -> (ConditionReason, EventReason) {
-        match self {
-            Self::Image(_) => (
-                ConditionReason::UnsupportedImage,
-                EventReason::UnsupportedImage,
-            ),
-            Self::Volume(_) => (
-                ConditionReason::InterfaceMismatch,
-                EventReason::InterfaceMismatch,
-            ),
-        }
-    }
+    let pod = facts.active_pod().filter(|_| has_other_interface(facts))?;
+    let message = format!(
+        "{name} does not start: {}; its PVC is kept even if this cluster is deleted, so create the \
+         cluster again with the other spec.interface, or delete the PVC {name} and its pod if that \
+         data is not needed",
+        pod.container.termination_message
+    );
+    Some(Aspect::Stall.problem(Reason::InterfaceMismatch, message))
 }
 
-/// Every node with a mismatch, ordered by name.
-pub(crate) fn mismatches(observation: &Observation) -> impl Iterator<Item = (&str, Mismatch)> {
+/// The mismatch of every node that has one, ordered by name.
+pub(crate) fn mismatches(observation: &Observation) -> impl Iterator<Item = Problem> {
     let nodes = observation.nodes.iter();
-    nodes.filter_map(|(name, facts)| Some((name.as_str(), Mismatch::of(observation, facts)?)))
+    nodes.filter_map(|(name, facts)| mismatch(observation, name, facts))
 }
 
-/// Whether the node exited because its volume holds data of another interface.
-pub(crate) fn has_other_interface(observation: &Observation, facts: &NodeFacts) -> bool {
-    matches!(Mismatch::of(observation, facts), Some(Mismatch::Volume(_)))
+/// Whether the node exited because its volume holds data of another interface. A node that refuses to
+/// start sends no report, so its last words are the only evidence.
+pub(crate) fn has_other_interface(facts: &NodeFacts) -> bool {
+    let pod = facts.active_pod().filter(|_| facts.live().is_none());
+    pod.is_some_and(|pod| (pod.container.termination_message).contains(OTHER_INTERFACE_MESSAGE))
 }

@@ -3,7 +3,6 @@
 
 use standby_core::ClusterId;
 
-use super::compatibility::Mismatch;
 use super::disk;
 use crate::model::{NodeReport, Observation};
 
@@ -37,7 +36,7 @@ impl Obstacle<'_> {
             Self::DiskHung => disk::is_hung(observation, report),
             Self::ShuttingDown => report.wants_switchover,
             Self::NotMemberOf(cluster) => report.cluster_id != *cluster,
-            Self::UnsupportedImage => Mismatch::in_report(observation, report).is_some(),
+            Self::UnsupportedImage => !report.supports_level(observation.level()),
         }
     }
 

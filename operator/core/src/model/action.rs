@@ -140,12 +140,17 @@ impl Action {
     }
 
     /// Deletes `pod` gracefully, to make way for `replacement`.
-    pub(crate) fn replace_pod(name: &str, pod: &PodFacts, replacement: Replacement) -> Self {
+    pub(crate) fn replace_pod(
+        name: &str,
+        pod: &PodFacts,
+        revision: Revision,
+        dry_run: bool,
+    ) -> Self {
         Self::DeletePod {
             node: name.to_owned(),
             uid: pod.uid.clone(),
             force: false,
-            replacement: Some(replacement),
+            replacement: Some(Replacement { revision, dry_run }),
         }
     }
 

@@ -10,6 +10,7 @@ use standby_core::{ClusterId, Micros};
 
 use super::backup::BootstrapFacts;
 use super::balance::{BalanceFacts, RoleCount};
+use super::kubernetes::PodFacts;
 use super::relay::RelayFacts;
 use crate::resources::pod::eviction::tolerates_karpenter;
 use crate::resources::{meta, pod};
@@ -236,6 +237,11 @@ impl ClusterFacts {
                 .and_then(|name| cluster.find_group(name));
             group.desired.set_pod_specs(spec.unwrap_or(cluster));
         }
+    }
+
+    /// Whether `pod` has the current spec of `node`.
+    pub(crate) fn is_current(&self, node: &str, pod: &PodFacts) -> bool {
+        pod.built_from.as_ref() == Some(&self.desired_for(node).built_from)
     }
 
     /// What the pod and PVC of `node` should match.

@@ -2,6 +2,7 @@
 //! that never take over (V12).
 
 use jiff::Timestamp;
+use standby_api::reasons::SiteReason;
 use standby_core::{Epoch, Micros};
 
 /// A node's part in the feed.
@@ -70,7 +71,7 @@ pub struct Subscription {
     /// The node has a state and serves reads.
     pub readable: bool,
     /// The most serious reason why no source feeds it.
-    pub failure: Option<FeedFailure>,
+    pub failure: Option<SiteReason>,
     /// One sentence that names the source and the cause of `failure`.
     pub failure_message: String,
     /// When the certificate with which it connects to another site expires.
@@ -87,29 +88,4 @@ pub enum FeedState {
     Streaming,
     /// A snapshot.
     Resyncing,
-}
-
-/// Why a source does not feed a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FeedFailure {
-    /// The source does not answer.
-    Unreachable,
-    /// The source has not committed everything that the node has.
-    Behind,
-    /// The node holds entries that are not part of the source's history.
-    Diverged,
-    /// The source belongs to another cluster.
-    OtherCluster,
-    /// The source serves another interface.
-    OtherInterface,
-    /// The source's format level is above what the node supports.
-    NewerFormat,
-    /// The source does not list the node's site.
-    SiteNotListed,
-    /// The node has no credential for another site.
-    NoCredential,
-    /// One side does not trust the other's certificate.
-    CertificateRejected,
-    /// A certificate has expired.
-    CertificateExpired,
 }

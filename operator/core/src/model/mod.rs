@@ -14,6 +14,7 @@ mod observation;
 mod phase;
 mod precondition;
 mod pressure;
+pub(crate) mod problem;
 mod relay;
 mod report;
 mod scrub_report;
@@ -26,14 +27,15 @@ pub use backup::{
 pub use balance::{BalanceFacts, Rebalancing, RoleCount};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits, cluster_facts};
 pub use event::Event;
-pub use feed::{FeedFailure, FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
+pub use feed::{FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
 pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
-pub use phase::{PhaseExt, phase_exits};
+pub use phase::PhaseExt;
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
 pub use pressure::{CpuPressure, LinkLoss, MtuProbes, Pressure};
+pub use problem::{Aspect, Problem};
 pub use relay::{HostWithoutRelay, RelayAbsence, RelayFacts, RelayHosts};
 pub use report::{
     Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,

@@ -298,7 +298,7 @@ impl Observation {
     fn smallest_volume_bytes(&self, names: &[String], replaced: Option<&str>) -> Option<u64> {
         let others = names.iter().filter(|name| Some(name.as_str()) != replaced);
         let sizes = others.filter_map(|name| {
-            let pvc = self.any_node(name)?.pvc.as_ref()?;
+            let pvc = self.pvc(name)?;
             let class = self.cluster.desired_for(name).storage_class.as_deref();
             Some(pvc.reached_bytes()).filter(|bytes| *bytes > 0 && !pvc.lacks_class(class))
         });
@@ -354,6 +354,11 @@ impl Observation {
     /// The pod with this name, even if it is being deleted.
     pub(crate) fn pod(&self, name: &str) -> Option<&PodFacts> {
         self.node(name)?.pod.as_ref()
+    }
+
+    /// The PVC with this name, whether or not its node may take over.
+    pub(crate) fn pvc(&self, name: &str) -> Option<&PvcFacts> {
+        self.any_node(name)?.pvc.as_ref()
     }
 
     /// The live report of `node`. Both the name and the volume must match.

@@ -1,6 +1,6 @@
 //! Version gates: raises the format level, and reports nodes that cannot do what they are asked.
 
-use standby_api::reasons::EventReason;
+use standby_api::reasons::{ConditionReason, EventReason};
 use standby_core::View;
 
 use super::planner::Planner;
@@ -31,9 +31,12 @@ impl Planner<'_> {
     /// Emits an Event for each node that does not fit the cluster or refused a command.
     pub(super) fn warn_about_compatibility(&mut self) {
         let observation = self.ctx.observation;
-        for (name, mismatch) in mismatches(observation) {
-            let (_, reason) = mismatch.reasons();
-            self.plan.emit(reason, mismatch.describe(name));
+        for mismatch in mismatches(observation) {
+            let reason = match mismatch.reason {
+                ConditionReason::UnsupportedImage => EventReason::UnsupportedImage,
+                _ => EventReason::InterfaceMismatch,
+            };
+            self.plan.emit(reason, mismatch.message);
         }
         for report in observation.live_reports() {
             if let Some(why) = &report.refused_command {

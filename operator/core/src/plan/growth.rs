@@ -46,7 +46,7 @@ impl Planner<'_> {
                 self.plan.act(Action::ExpandPvc { node, bytes }, why);
             }
             Some(false) if !is_shared => {
-                self.warn_cannot_expand(format!(
+                self.warn_cannot_expand(&format!(
                     "the volume of {name} stays at {current} bytes: its storage class{class} does \
                      not allow expansion (allowVolumeExpansion); change storage.size back, or \
                      with at least three nodes, delete its PVC, and once the other nodes are in \
@@ -55,7 +55,7 @@ impl Planner<'_> {
                 ));
             }
             Some(false) if shared_bytes.is_some_and(|total| total < bytes) => {
-                self.warn_cannot_expand(format!(
+                self.warn_cannot_expand(&format!(
                     "the volume of {name} cannot hold {bytes} bytes: its storage class{class} \
                      gives it a directory on a smaller disk; change storage.size back, or change \
                      storage.storageClassName"
@@ -80,7 +80,7 @@ impl Planner<'_> {
         {
             let class = pvc.class.as_ref();
             let class = class.map_or_default(|class| format!(" in storage class {class}"));
-            self.warn_cannot_expand(format!(
+            self.warn_cannot_expand(&format!(
                 "the expansion of the volume of {name}{class} is overdue: see `kubectl describe pvc \
                  {name}`; if the driver expands only unused volumes, hibernate the cluster until \
                  it has; if the size is not available, lower storage.size and the PVC's request"
@@ -88,10 +88,9 @@ impl Planner<'_> {
         }
     }
 
-    fn warn_cannot_expand(&mut self, message: String) {
-        self.plan.emit(EventReason::CannotExpand, &message);
-        let warnings = &mut self.plan.storage.warnings;
-        warnings.push((ConditionReason::CannotExpand, message));
+    fn warn_cannot_expand(&mut self, message: &str) {
+        let reason = ConditionReason::CannotExpand;
+        self.plan.warn(EventReason::CannotExpand, reason, message);
     }
 
     /// Steps are large and never overlap, because providers limit how often a volume is resized.
@@ -137,7 +136,7 @@ impl Planner<'_> {
             let bytes = grown.unwrap_or(max).min(max);
             return self.plan.act(Action::ExpandPvc { node, bytes }, why);
         };
-        self.warn_cannot_expand(format!("{why}, and {obstacle}"));
+        self.warn_cannot_expand(&format!("{why}, and {obstacle}"));
     }
 }
 

@@ -28,14 +28,13 @@ mod volumes;
 use standby_core::Micros;
 
 pub use self::options::{ManualAction, ManualOption};
-pub use self::output::{GroupPlan, Plan, StoragePlan, Verdict};
+pub use self::output::{GroupPlan, Plan, Verdict};
 use self::planner::Planner;
 pub use self::requests::{Outcome, RequestVerdict};
 use crate::assess::assess;
 use crate::model::Observation;
 use crate::rules::Context;
 pub use crate::rules::candidates::CandidateVerdict;
-pub use crate::rules::damage::Delay;
 pub use crate::rules::groups::Member;
 pub use crate::rules::relay::{
     Fallback, RelayFallbacks, followers_replace_relays, relay_fallbacks, relays_with_fallback,

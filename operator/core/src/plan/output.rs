@@ -9,14 +9,15 @@ use standby_core::{Micros, NodeId, View};
 use super::options::ManualOption;
 use super::requests::RequestVerdict;
 use crate::limits;
-use crate::model::{Action, Deferred, Event, GroupName, PlannedAction, Precondition, SlowNode};
+use crate::model::{
+    Action, Aspect, Deferred, Event, GroupName, PlannedAction, Precondition, Problem, SlowNode,
+};
 use crate::rules::candidates::CandidateVerdict;
-use crate::rules::damage::Delay;
 use crate::rules::groups::Member;
 use crate::rules::rollout::RolloutStep;
 
 /// What to do about one cluster, and why.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Plan {
     /// The cluster's phase.
     pub phase: Phase,
@@ -49,8 +50,15 @@ pub struct Plan {
     pub rollout: RolloutStep,
     /// What nodes have shown about their current pod spec.
     pub verdicts: Vec<(String, Verdict)>,
-    /// The rebuilds of damaged nodes, and the growth and replacement of volumes.
-    pub storage: StoragePlan,
+    /// Why the update of each node's pod waits, if it does.
+    pub update_delays: BTreeMap<String, String>,
+    /// The damaged nodes, and the volumes that cannot be expanded or replaced.
+    pub problems: Vec<Problem>,
+    /// The progress of a change of the storage class, while it advances.
+    pub class_change: Option<String>,
+    /// A copy is about to leave a shared host. The cluster works as it is, so a refusal of the
+    /// replacement does not stall it.
+    pub is_separating: bool,
     /// The number of pods that a drain must leave ready. `None` means no limit.
     pub min_available: Option<usize>,
     /// The state of each replica group. Their actions are in `actions`.
@@ -91,45 +99,13 @@ pub struct GroupPlan {
     pub min_available: Option<usize>,
 }
 
-/// What the status reports about the volumes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoragePlan {
-    /// For each damaged node, its damage and what its rebuild waits for.
-    pub rebuilds: Vec<Delay>,
-    /// The progress of a change of the storage class, while it advances.
-    pub class_change: Option<String>,
-    /// A copy is about to leave a shared host. The cluster works as it is, so a refusal of the
-    /// replacement does not stall it.
-    pub is_separating: bool,
-    /// The warning that stalls the cluster, if a copy cannot leave an expiring host.
-    pub blocked_evacuation: Option<(ConditionReason, String)>,
-    /// Why volumes cannot be expanded or replaced.
-    pub warnings: Vec<(ConditionReason, String)>,
-}
-
 impl Plan {
     pub(super) fn new(phase: Phase, why: String) -> Self {
         Self {
             phase,
             why,
-            actions: Vec::new(),
-            withheld: None,
-            raised_level: None,
-            events: Vec::new(),
-            deferred: Vec::new(),
-            candidates: Vec::new(),
-            leaving_standbys: Vec::new(),
-            resyncs: BTreeMap::new(),
-            slow_nodes: Vec::new(),
-            requests: Vec::new(),
-            options: Vec::new(),
-            rollout: RolloutStep::Done,
-            verdicts: Vec::new(),
-            storage: StoragePlan::default(),
-            min_available: None,
-            groups: Vec::new(),
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
-            wants_rebalancing: false,
+            ..Self::default()
         }
     }
 
@@ -143,6 +119,12 @@ impl Plan {
         self.events.push(Event::new(reason, message));
     }
 
+    /// Adds a problem of `StorageWarning`, and an Event with the same message.
+    pub(super) fn warn(&mut self, event: EventReason, reason: ConditionReason, message: &str) {
+        self.emit(event, message);
+        self.problems.push(Aspect::Storage.problem(reason, message));
+    }
+
     pub(super) fn defer(&mut self, what: String, why: String) {
         self.deferred.push(Deferred { what, why });
     }
@@ -152,7 +134,8 @@ impl Plan {
         self.actions.extend(group.actions);
         self.events.extend(group.events);
         self.deferred.extend(group.deferred);
-        self.storage.warnings.extend(group.storage.warnings);
+        self.update_delays.extend(group.update_delays);
+        self.problems.extend(group.problems);
         self.requeue_within(group.requeue_after);
     }
 
@@ -240,7 +223,7 @@ impl fmt::Display for Plan {
         }
         for option in &self.options {
             let node = option.node.as_deref().unwrap_or("-");
-            writeln!(f, "? {} {node}: {}", option.action, option.cost)?;
+            writeln!(f, "? {} {node}: {}", option.action.as_str(), option.cost)?;
         }
         for group in &self.groups {
             writeln!(f, "{}: {}: {}", group.name, group.state, group.why)?;

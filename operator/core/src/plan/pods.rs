@@ -176,9 +176,7 @@ impl Planner<'_> {
             trial::hold(observation, name).is_some_and(|hold| hold.applies_to_broken_pods());
         // The last healthy spec could put a new volume on the host that the old one has just left. That is
         // better than an outage, which the current spec may be causing.
-        let pvc = observation
-            .any_node(name)
-            .and_then(|facts| facts.pvc.as_ref());
+        let pvc = observation.pvc(name);
         let avoids_expiring_hosts = pvc.is_none_or(PvcFacts::is_pending)
             && self.ctx.tracker.outage.is_none()
             && observation
@@ -255,8 +253,7 @@ impl Planner<'_> {
     fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
         match rollout::due(self.ctx.observation, name) {
             Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
-                let replace = Action::replace_pod(name, due.pod, due.replacement_of_broken_pod());
-                self.plan.act(replace, due.why());
+                self.plan.act(due.replace(true), due.why());
             }
             _ => self.replace_stuck_pod(name, facts),
         }
@@ -329,7 +326,7 @@ impl Planner<'_> {
             (false, false) if is_known_to_be_ours(observation, facts) => Action::OwnPvc { node },
             _ => return,
         };
-        let why = if has_other_interface(observation, facts) {
+        let why = if has_other_interface(facts) {
             OTHER_INTERFACE
         } else if observation.cluster.protected {
             PROTECTED
@@ -352,7 +349,7 @@ pub(super) fn removable_pvc<'a>(
 /// Whether the node's PVC must outlive the cluster.
 fn must_retain(observation: &Observation, facts: &NodeFacts) -> bool {
     let cluster = &observation.cluster;
-    cluster.retain_volumes || cluster.protected || has_other_interface(observation, facts)
+    cluster.retain_volumes || cluster.protected || has_other_interface(facts)
 }
 
 /// Whether the node's volume is known to suit this cluster. An adopted one may hold data of another

@@ -1,12 +1,12 @@
 //! Replaces volumes that work, but are damaged, on an expiring or shared host, or in the wrong storage
 //! class. This only deletes one PVC; the node is then rebuilt like any other whose PVC was deleted.
 
-use standby_api::reasons::{ConditionReason, EventReason, GroupReason, Phase};
+use standby_api::reasons::{ConditionReason as Reason, EventReason, GroupReason, Phase};
 use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, NodeFacts, PodFacts, Precondition, Replacement};
+use crate::model::{Action, Aspect, NodeFacts, PodFacts, Precondition};
 use crate::rules::damage::{self, Delay};
 use crate::rules::rollout;
 use crate::rules::rollout::evacuation::{Evacuation, toleration_remedy};
@@ -54,9 +54,11 @@ impl Planner<'_> {
              without waiting for it, and local volumes are lost: {}",
             toleration_remedy(observation, name)
         );
-        self.plan.emit(EventReason::ActionNeeded, &message);
-        let warnings = &mut self.plan.storage.warnings;
-        warnings.push((ConditionReason::DisruptionTolerated, message));
+        self.plan.warn(
+            EventReason::ActionNeeded,
+            Reason::DisruptionTolerated,
+            &message,
+        );
     }
 
     fn rebuild_damaged_nodes(&mut self) {
@@ -80,13 +82,15 @@ impl Planner<'_> {
                 self.plan
                     .defer(format!("rebuild {name}"), delay.why().to_owned());
             }
-            self.plan.storage.rebuilds.push(match result {
-                Ok(()) => Delay::Waiting(format!("{damage} and is being rebuilt")),
+            let (reason, outlook) = match result {
+                Ok(()) => (Reason::Repairing, "is being rebuilt".to_owned()),
                 Err(Delay::Waiting(why)) => {
-                    Delay::Waiting(format!("{damage} and waits to be rebuilt: {why}"))
+                    (Reason::Repairing, format!("waits to be rebuilt: {why}"))
                 }
-                Err(Delay::Blocked(why)) => Delay::Blocked(format!("{damage} and is kept: {why}")),
-            });
+                Err(Delay::Blocked(why)) => (Reason::RepairBlocked, format!("is kept: {why}")),
+            };
+            let problem = Aspect::Damage.problem(reason, format!("{damage} and {outlook}"));
+            self.plan.problems.push(problem);
         }
     }
 
@@ -122,13 +126,14 @@ impl Planner<'_> {
             return;
         }
         let message = format!("{why}, which cannot be rebuilt elsewhere: {}", delay.why());
-        self.plan.emit(EventReason::ActionNeeded, &message);
-        let warning = (ConditionReason::VolumeReplacementBlocked, message);
+        let reason = Reason::VolumeReplacementBlocked;
+        self.plan.warn(EventReason::ActionNeeded, reason, &message);
         // A replica group never stalls its cluster (V12).
         if observation.wanted(name) || observation.cluster.sites.is_replica() {
-            self.plan.storage.blocked_evacuation = Some(warning.clone());
+            self.plan
+                .problems
+                .push(Aspect::Stall.problem(reason, message));
         }
-        self.plan.storage.warnings.push(warning);
     }
 
     /// Discards the volume of another node whose pod cannot return to its expiring host, if that node and
@@ -171,7 +176,7 @@ impl Planner<'_> {
         };
         let name = next.node;
         let result = next.check(observation).and_then(|()| {
-            self.plan.storage.is_separating = true;
+            self.plan.is_separating = true;
             if next.is_local {
                 self.discard(name, &next.why())
             } else {
@@ -191,12 +196,9 @@ impl Planner<'_> {
         };
         self.check_may_rebuild(name).map_err(Delay::Waiting)?;
         self.drop_if_pending_standby(name)?;
-        let replacement = Replacement {
-            revision: Revision::Desired,
-            dry_run: true,
-        };
+        let replace = Action::replace_pod(name, pod, Revision::Desired, true);
         let refusal = self.ctx.tracker.refusals.get(Writer::PodCheck);
-        self.delete_checked(Action::replace_pod(name, pod, replacement), refusal, why)
+        self.delete_checked(replace, refusal, why)
     }
 
     fn change_storage_class(&mut self) {
@@ -232,13 +234,12 @@ impl Planner<'_> {
         }
         if let Err(Delay::Blocked(why)) = result {
             let message = format!("the volumes cannot move to storage class {class}: {why}");
+            let event = EventReason::VolumeReplacementBlocked;
             self.plan
-                .emit(EventReason::VolumeReplacementBlocked, &message);
-            let warnings = &mut self.plan.storage.warnings;
-            warnings.push((ConditionReason::VolumeReplacementBlocked, message));
+                .warn(event, Reason::VolumeReplacementBlocked, &message);
         } else if observation.cluster.policy.may_move(observation.wall) == MayMove::Yes {
             let progress = format!("{} left to move to storage class {class}", left.len());
-            self.plan.storage.class_change = Some(progress);
+            self.plan.class_change = Some(progress);
         }
     }
 
@@ -305,10 +306,7 @@ impl Planner<'_> {
     /// Deletes the PVC of `name` if the cluster can spare that node now.
     fn discard(&mut self, name: &str, why: &str) -> Result<(), Delay> {
         let observation = self.ctx.observation;
-        let pvc = observation
-            .any_node(name)
-            .and_then(|facts| facts.pvc.as_ref());
-        let Some(pvc) = pvc.filter(|pvc| pvc.is_usable()) else {
+        let Some(pvc) = observation.pvc(name).filter(|pvc| pvc.is_usable()) else {
             return Ok(());
         };
         self.check_may_rebuild(name).map_err(Delay::Waiting)?;

@@ -3,6 +3,7 @@
 
 mod site;
 
+pub use standby_api::OrderOutcome as Outcome;
 use standby_api::reasons::{Fault, Phase};
 use standby_core::{Epoch, View};
 
@@ -13,20 +14,6 @@ use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
 use crate::tracker::{Tracker, Writer};
-
-/// The outcome of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The request is in progress or waiting for a precondition.
-    Accepted,
-    /// The cluster is in the requested state.
-    Done,
-    /// The request is malformed or unsafe.
-    Refused,
-    /// The request names a past epoch or a pod that is gone. The planner cannot tell whether it was
-    /// carried out.
-    Expired,
-}
 
 /// A request with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,8 +43,9 @@ pub(super) fn refused(reason: impl Into<String>) -> Verdict {
     (Outcome::Refused, reason.into())
 }
 
+/// The request names a past epoch or a pod that is gone, so it may or may not have been carried out.
 pub(super) fn expired(reason: impl Into<String>) -> Verdict {
-    (Outcome::Expired, reason.into())
+    (Outcome::Void, reason.into())
 }
 
 pub(super) fn waiting(situation: &Situation) -> Verdict {

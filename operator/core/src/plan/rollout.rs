@@ -4,7 +4,7 @@ use standby_api::reasons::{EventReason, Phase};
 
 use super::planner::Planner;
 use crate::limits;
-use crate::model::{Action, NodeFacts, PhaseExt};
+use crate::model::{NodeFacts, PhaseExt};
 use crate::rules::rollout::trial::Hold;
 use crate::rules::rollout::{self, RolloutStep};
 use crate::tracker::Writer;
@@ -34,14 +34,11 @@ impl Planner<'_> {
                 node, dead, why, ..
             } if !self.plan.deletes_a_pod() && self.may_replace(node, *dead) => {
                 let due = rollout::due(observation, node).expect("the step replaces a due pod");
-                let replace = Action::replace_pod(node, due.pod, due.replacement(*dead));
-                self.plan.act(replace, why);
+                self.plan.act(due.replace(*dead), why);
             }
             RolloutStep::Waiting { left, on, why } => {
-                self.plan.defer(
-                    format!("replace {left} pods, one at a time"),
-                    format!("waiting: {why}"),
-                );
+                let what = format!("replace {left} pods, one at a time");
+                self.defer_update(what, format!("waiting: {why}"));
                 if let Some(name) = on {
                     self.handle_blocked_rollout(name, *left, why);
                 }
@@ -57,6 +54,14 @@ impl Planner<'_> {
         let is_steady = self.situation.phase == Phase::Healthy && !step.is_disruptive();
         self.plan.min_available = rollout::min_available(observation, is_steady);
         self.plan.rollout = step;
+    }
+
+    /// Defers the rolling update of the nodes that are being planned.
+    pub(super) fn defer_update(&mut self, what: String, why: String) {
+        for name in &self.ctx.observation.cluster.wanted {
+            self.plan.update_delays.insert(name.clone(), why.clone());
+        }
+        self.plan.defer(what, why);
     }
 
     fn may_replace(&self, name: &str, is_dead: bool) -> bool {
@@ -108,8 +113,7 @@ impl Planner<'_> {
         // If the newer spec is refused, the successor is outdated too, and gets its own time.
         if !self.plan.deletes_a_pod() && self.wait_since(pod.since, limits::POD_STUCK_MS) {
             let why = format!("{why}; there is a newer spec");
-            let replace = Action::replace_pod(name, pod, due.replacement_of_broken_pod());
-            self.plan.act(replace, why);
+            self.plan.act(due.replace(true), why);
         }
     }
 }

@@ -5,7 +5,7 @@ use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::planner::Planner;
-use crate::health::compatibility::Mismatch;
+use crate::health::compatibility::mismatch;
 use crate::health::connectivity::{is_resyncing, primary_reaches};
 use crate::limits;
 use crate::model::{
@@ -25,7 +25,7 @@ impl Planner<'_> {
             && !self.awaits_trial_pod(name)
         {
             let action = match rollout::due(self.ctx.observation, name) {
-                Some(due) => Action::replace_pod(name, pod, due.replacement_of_broken_pod()),
+                Some(due) => due.replace(true),
                 None => Action::delete_pod(name, pod),
             };
             self.plan.act(action, why);
@@ -82,7 +82,7 @@ fn broken_since(
     facts: &NodeFacts,
     pod: &PodFacts,
 ) -> Option<(Micros, &'static str)> {
-    if let Some(since) = crash_looping_since(ctx.observation, facts, pod) {
+    if let Some(since) = crash_looping_since(ctx.observation, name, facts, pod) {
         return Some((
             since,
             "its container has been crash-looping for a long time",
@@ -115,6 +115,7 @@ fn broken_since(
 /// and one whose PVC is being deleted, because only the pod preserves that volume.
 fn crash_looping_since(
     observation: &Observation,
+    name: &str,
     facts: &NodeFacts,
     pod: &PodFacts,
 ) -> Option<Micros> {
@@ -127,7 +128,7 @@ fn crash_looping_since(
         && facts.live().is_none()
         && facts.host == HostFacts::Ready
         && !pod.container.found_foreign_volume()
-        && Mismatch::of(observation, facts).is_none()
+        && mismatch(observation, name, facts).is_none()
         && !protects_host;
     // A quick reboot leaves the host ready, but changes the pod's address, which discards its last report.
     is_crash_looping.then(|| silent_since(facts, pod).max(pod.unready_since.unwrap_or(Micros(0))))

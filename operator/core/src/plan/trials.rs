@@ -13,7 +13,7 @@ use crate::health::connectivity::primary_reaches;
 use crate::health::disk;
 use crate::health::writes::{self, Obstacle};
 use crate::limits;
-use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded, Replacement};
+use crate::model::{Action, NodeFacts, Observation, PodFacts, Recorded};
 use crate::rules::Context;
 use crate::rules::rollout::{self, RolloutStep, space, trial};
 use crate::spec::last_healthy::Revision;
@@ -103,12 +103,8 @@ impl Planner<'_> {
         } else {
             return;
         };
-        let replacement = Replacement {
-            revision,
-            dry_run: false,
-        };
         self.plan
-            .act(Action::replace_pod(name, pod, replacement), why);
+            .act(Action::replace_pod(name, pod, revision, false), why);
     }
 
     /// Whether a pod of the last healthy spec has failed for long enough to try the current one.

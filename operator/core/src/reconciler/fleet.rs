@@ -10,7 +10,7 @@
 
 use std::collections::BTreeSet;
 
-use standby_api::{RolloutStatus, StandbyCluster, UpgradeState};
+use standby_api::{StandbyCluster, UpgradeState, UpgradeStatus};
 
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::Settings;
@@ -38,7 +38,12 @@ impl Standing {
         }
         let state = match resource.status.as_ref()?.rollout.as_deref() {
             None => UpgradeState::Waiting,
-            Some(rollout) => state_for_image(rollout, image)?,
+            Some(rollout) => {
+                let mut specs = rollout.last_healthy.iter();
+                let is_behind = specs.any(|spec| spec.group.is_none() && needs_slot(spec, image));
+                let stored = stored_state(rollout.upgrade.as_ref(), image, is_behind);
+                stored.or(is_behind.then_some(UpgradeState::Waiting))?
+            }
         };
         Some(Self {
             wave: spec.maintenance.wave.unwrap_or_default(),
@@ -61,21 +66,17 @@ impl Standing {
     }
 }
 
-/// The state of the upgrade to `image`, or `None` if the cluster needs no slot for it.
-fn state_for_image(rollout: &RolloutStatus, image: &str) -> Option<UpgradeState> {
-    let upgrade = rollout.upgrade.as_ref();
-    if let Some(upgrade) = upgrade.filter(|upgrade| upgrade.image == image) {
-        return upgrade.state.parse().ok();
-    }
-    let mut last_healthy = rollout.last_healthy.iter();
-    if !last_healthy.any(|spec| spec.group.is_none() && needs_slot(spec, image)) {
-        return None;
-    }
-    // A stopped upgrade to an earlier image passes its slot on to this one.
-    if upgrade.is_some_and(|earlier| earlier.state == UpgradeState::Stopped.as_str()) {
-        Some(UpgradeState::Updating)
-    } else {
-        Some(UpgradeState::Waiting)
+/// The state of the upgrade to `image` that `status` records. A stopped upgrade passes its slot on to the
+/// next image, which may be the fix, provided that the cluster `is_behind` that image.
+pub(super) fn stored_state(
+    status: Option<&UpgradeStatus>,
+    image: &str,
+    is_behind: bool,
+) -> Option<UpgradeState> {
+    match status?.state.parse().ok()? {
+        state if status?.image == image => Some(state),
+        UpgradeState::Stopped if is_behind => Some(UpgradeState::Updating),
+        _ => None,
     }
 }
 

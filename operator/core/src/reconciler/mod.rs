@@ -219,18 +219,19 @@ impl Reconciler {
         .with_replicas_apart()
     }
 
-    /// Computes the cluster's status at the end of a pass.
-    pub fn update_status(&mut self, round: &Round, moment: Moment) -> StandbyClusterStatus {
-        self.build_status(round, None, moment).0
-    }
-
-    /// With `facts`, also plans the backup pods, whose problems are part of the status.
-    fn build_status(
+    /// Computes the cluster's status at the end of a pass, and plans the backup pods, whose problems are
+    /// part of it.
+    pub fn update_status(
         &mut self,
         round: &Round,
-        facts: Option<&BackupFacts>,
+        facts: &BackupFacts,
         moment: Moment,
     ) -> (StandbyClusterStatus, BackupPlan) {
+        if let Some(outage) = &mut self.tracker.outage
+            && facts.is_restoring(moment.wall)
+        {
+            outage.note_progress("the data is being restored".to_owned(), moment.now);
+        }
         let (observation, plan) = (&round.observation, &round.plan);
         let (tracker, previous) = (&self.tracker, self.status.as_ref());
         let inputs = status::Inputs {
@@ -240,8 +241,11 @@ impl Reconciler {
             previous,
             moment,
         };
-        let (mut status, mut problems) = status::draft(inputs, self.spec.error());
-        let backups = self.spec.cluster().zip(facts).map(|(cluster, facts)| {
+        let mut backups = BackupPlan::default();
+        let mut status = status::build(inputs, self.spec.error(), |status, problems| {
+            let Some(cluster) = self.spec.cluster() else {
+                return;
+            };
             let inputs = backup::Inputs {
                 cluster,
                 observation,
@@ -251,13 +255,16 @@ impl Reconciler {
                 previous,
                 moment,
             };
-            self.backups.plan(inputs, &mut status, &mut problems)
+            backups = self.backups.plan(inputs, status, problems);
         });
-        status::summarize(inputs, &problems, &mut status);
         status.committed = tracker.committed_status(observation, &self.uid);
         self.report_rollout(round, &mut status, moment.wall);
         self.status = Some(status.clone());
-        (status, backups.unwrap_or_default())
+        // Nothing is built from an invalid spec.
+        if self.spec.is_partial() {
+            backups.actions.clear();
+        }
+        (status, backups)
     }
 
     /// Whether an Event raised by the driver is new. Each is emitted at most once per epoch.

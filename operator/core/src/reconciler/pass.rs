@@ -15,7 +15,7 @@ use super::record::{self, RecordError};
 use super::round::Round;
 use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
-use crate::model::{Event, Moment, Observation, PhaseExt, Recorded};
+use crate::model::{Aspect, Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
 use crate::spec::validate::ValidatedCluster;
@@ -202,13 +202,12 @@ impl Reconciler {
     fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
         self.spec.infer_last_healthy(&mut observation);
-        // The stored headline tells a new leader too that a hibernation has begun.
-        let headline = self
-            .status
-            .iter()
-            .find_map(|status| status.phase.as_deref());
-        let mut hibernation = [Phase::Hibernating, Phase::Hibernated].into_iter();
-        let has_begun = hibernation.any(|phase| headline == Some(phase.headline()));
+        // The stored status tells a new leader too that a hibernation has begun.
+        let has_begun = self.status.as_ref().is_some_and(|status| {
+            Aspect::Change.had(Phase::Hibernating, status)
+                || Aspect::Writes.had(Phase::Hibernating, status)
+                || Aspect::Writes.had(Phase::Hibernated, status)
+        });
         self.spec.review_hibernation(&mut observation, has_begun);
         let limit = Micros::from_millis(crate::limits::TRIAL_OUTAGE_MS);
         let is_refused = |name: &&String| {

@@ -204,30 +204,17 @@ impl ActiveSpec {
             self.validated = partial;
             self.derive();
         }
-        // The API server enforces deletion protection even in an invalid spec, so the user relies on it.
-        if let Some(valid) = self.validated.as_mut().filter(|valid| !valid.protected)
-            && resource.spec.deletion_protection
-        {
-            valid.protected = true;
-            self.derive();
-        }
-        // The author of an invalid edit relies on `Retain` too, and a deletion cannot be undone.
-        if let Some(valid) = self
-            .validated
-            .as_mut()
-            .filter(|valid| !valid.storage.retain)
-            && resource.spec.storage.deletion_policy == Deletion::Retain
-        {
-            valid.storage.retain = true;
-            self.derive();
-        }
-        // Leaked certificates must be revoked without waiting for the user to fix the spec.
-        let revocation = requested_revocation(resource);
-        if let Some(valid) = &mut self.validated
-            && valid.certificates.revocation != revocation
-        {
-            valid.certificates.revocation = revocation;
-            self.derive();
+        if let Some(valid) = &mut self.validated {
+            let before = valid.clone();
+            // The API server enforces deletion protection even in an invalid spec, so the user relies on it.
+            valid.protected |= resource.spec.deletion_protection;
+            // The author of an invalid edit relies on `Retain` too, and a deletion cannot be undone.
+            valid.storage.retain |= resource.spec.storage.deletion_policy == Deletion::Retain;
+            // Leaked certificates must be revoked without waiting for the user to fix the spec.
+            valid.certificates.revocation = requested_revocation(resource);
+            if *valid != before {
+                self.derive();
+            }
         }
         let consequence = if self.partial {
             "until this is fixed, the operator only fails over and recreates missing pods"

@@ -13,9 +13,10 @@ use standby_api::{NextStep, StandbyClusterStatus, UpgradeState as State, Upgrade
 use standby_core::Micros;
 
 use super::Reconciler;
+use super::fleet::stored_state;
 use super::round::Round;
 use crate::limits;
-use crate::model::{GroupName, NodeFacts, Observation, PodFacts};
+use crate::model::{Aspect, GroupName, NodeFacts, Observation, PodFacts};
 use crate::spec::policy::MayMove;
 use crate::status::fields::truncate_text;
 use crate::tracker::{Refusal, Writer};
@@ -28,33 +29,6 @@ pub(super) struct Upgrade {
     pub soak: Micros,
     /// Why the driver has not admitted the cluster.
     obstacle: Option<String>,
-}
-
-impl Upgrade {
-    /// The state of the upgrade to `image`. A stopped upgrade passes its slot on to the next image,
-    /// which may be the fix, provided that the cluster `is_behind` that image.
-    fn state(&self, image: &str, is_behind: bool) -> Option<State> {
-        let status = self.status.as_ref()?;
-        match status.state.parse().ok()? {
-            state if status.image == image => Some(state),
-            State::Stopped if is_behind => Some(State::Updating),
-            _ => None,
-        }
-    }
-
-    /// Whether the cluster may have `image`.
-    pub(super) fn is_admitted(&self, image: &str) -> bool {
-        use State::{Repairing, Soaking, Stopped, Updating};
-        matches!(
-            self.state(image, true),
-            Some(Repairing | Updating | Stopped | Soaking)
-        )
-    }
-}
-
-fn ready_condition(status: &StandbyClusterStatus) -> Option<&Condition> {
-    let mut conditions = status.conditions.iter();
-    conditions.find(|condition| condition.type_ == names::CONDITION_READY)
 }
 
 fn has_lasted(since: &Time, limit: Micros, wall: Timestamp) -> bool {
@@ -88,8 +62,7 @@ fn are_pods_updated(observation: &Observation) -> bool {
     let cluster = &observation.cluster;
     observation.all_nodes().all(|(name, facts)| {
         let counts = observation.wanted(name) || cluster.group_name_of(name) == GroupName::Own;
-        let current = Some(&cluster.desired_for(name).built_from);
-        let is_outdated = |pod: &PodFacts| !pod.cordoned && pod.built_from.as_ref() != current;
+        let is_outdated = |pod: &PodFacts| !pod.cordoned && !cluster.is_current(name, pod);
         !counts || !facts.pod.as_ref().is_some_and(is_outdated)
     })
 }
@@ -119,10 +92,14 @@ impl Reconciler {
         let Some((cluster, specified)) = self.spec.cluster().zip(self.spec.specified()) else {
             return false;
         };
-        let ready = self.status.as_ref().and_then(ready_condition);
+        let ready = self
+            .status
+            .as_ref()
+            .and_then(|status| Aspect::Readiness.condition(status));
         cluster.pod.image != specified.pod.image
             && cluster.history.trial.fallback().is_none()
-            && self.upgrade.state(&specified.pod.image, true) == Some(State::Waiting)
+            && stored_state(self.upgrade.status.as_ref(), &specified.pod.image, true)
+                == Some(State::Waiting)
             && ready.is_some_and(|ready| ready.status == "True")
     }
 
@@ -131,7 +108,7 @@ impl Reconciler {
         if verdict.is_ok()
             && let Some(status) = &mut self.upgrade.status
         {
-            *status = UpgradeStatus::new(status.image.clone(), State::Updating, Time(wall));
+            (status.state, status.since) = (State::Updating.to_string(), Time(wall));
         }
         self.upgrade.obstacle = verdict.err();
         self.apply_admission();
@@ -139,9 +116,13 @@ impl Reconciler {
 
     /// Puts the operator's node image into the current spec, or takes it out, as the state requires.
     pub(super) fn apply_admission(&mut self) {
+        use State::{Repairing, Soaking, Stopped, Updating};
         let image = self.spec.specified().map(|specified| &specified.pod.image);
-        let admitted = image.is_some_and(|image| self.upgrade.is_admitted(image));
-        self.spec.set_admitted(admitted);
+        let state = image.and_then(|image| stored_state(self.upgrade.status.as_ref(), image, true));
+        self.spec.set_admitted(matches!(
+            state,
+            Some(Repairing | Updating | Stopped | Soaking)
+        ));
     }
 
     /// Advances the upgrade, and adds `rollout` to `status`.
@@ -179,9 +160,9 @@ impl Reconciler {
             .specified()
             .filter(|specified| specified.pod.pinned_image.is_none())?;
         let image = &specified.pod.image;
-        let ready = ready_condition(status)?;
+        let ready = Aspect::Readiness.condition(status)?;
         let is_behind = self.spec.is_behind();
-        let (state, message) = match self.upgrade.state(image, is_behind) {
+        let (state, message) = match stored_state(self.upgrade.status.as_ref(), image, is_behind) {
             Some(state @ (State::Updating | State::Stopped | State::Soaking)) => {
                 self.next_state_with_slot(state, round, ready, wall)
             }
@@ -189,16 +170,15 @@ impl Reconciler {
             Some(State::Complete) => complete(),
             _ => return None,
         };
-        let mut next = UpgradeStatus::new(image, state, Time(wall));
-        next.message = truncate_text(&message);
-        if let Some(old) = &self.upgrade.status
-            && old.image == next.image
-            && old.state == next.state
-        {
+        let old = self.upgrade.status.as_ref();
+        let old = old.filter(|old| old.image == *image && old.state == state.as_str());
+        Some(UpgradeStatus {
+            image: image.clone(),
+            state: state.to_string(),
             // A time in the future comes from a clock that ran ahead.
-            next.since = Time(old.since.0.min(wall));
-        }
-        Some(next)
+            since: Time(old.map_or(wall, |old| old.since.0.min(wall))),
+            message: truncate_text(&message),
+        })
     }
 
     /// The next state, with its message, of a cluster whose update has begun.

@@ -10,7 +10,7 @@ use crate::rules::groups::is_diverged;
 
 /// Why a volume is not replaced now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Delay {
+pub(crate) enum Delay {
     /// The operator continues by itself.
     Waiting(String),
     /// Manual intervention is needed.
@@ -19,8 +19,7 @@ pub enum Delay {
 
 impl Delay {
     /// The cause in words.
-    #[must_use]
-    pub fn why(&self) -> &str {
+    pub(crate) fn why(&self) -> &str {
         let (Self::Waiting(why) | Self::Blocked(why)) = self;
         why
     }

@@ -3,18 +3,16 @@
 //! Silence proves nothing about a distant node: it may be serving its own location. So a silent
 //! member leaves the Service only if another member is heard, which rules out a partition.
 
-use standby_api::reasons::GroupReason;
+use standby_api::reasons::{GroupReason, SiteReason};
 use standby_core::detect::Loss;
 use standby_core::{Index, Micros};
 
 use super::context::Context;
-use crate::health::compatibility::Mismatch;
+use crate::health::compatibility::mismatch;
 use crate::health::connectivity::{no_report_reason, peer_alive};
 use crate::health::{disk, may_read};
 use crate::limits;
-use crate::model::{
-    FeedFailure, FeedState, HostFacts, NodeFacts, NodeReport, Stream, Subscription,
-};
+use crate::model::{FeedState, HostFacts, NodeFacts, NodeReport, Stream, Subscription};
 
 /// One node of a replica group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,7 +123,7 @@ pub(crate) fn is_partitioned(ctx: Context<'_>) -> bool {
 /// Whether the node holds entries that its source lacks.
 pub(crate) fn is_diverged(facts: &NodeFacts) -> bool {
     let subscription = facts.subscription();
-    subscription.is_some_and(|feed| feed.failure == Some(FeedFailure::Diverged))
+    subscription.is_some_and(|feed| feed.failure == Some(SiteReason::Diverged))
 }
 
 fn is_refused(facts: &NodeFacts) -> bool {
@@ -213,8 +211,8 @@ fn replica_state(ctx: Context<'_>, name: &str, facts: &NodeFacts) -> State {
     let Some(pod) = facts.active_pod() else {
         return not_ready("it has no pod");
     };
-    if let Some(mismatch) = Mismatch::of(observation, facts) {
-        return not_ready(mismatch.describe(name));
+    if let Some(mismatch) = mismatch(observation, name, facts) {
+        return not_ready(mismatch.message);
     }
     let Some((report, subscription)) = facts.live().zip(facts.subscription()) else {
         let container = &pod.container;

@@ -2,45 +2,12 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use standby_api::StandbyClusterStatus;
 use standby_api::reasons::{BackupReason, ConditionReason as Reason};
-use standby_api::{StandbyClusterStatus, backup, names, site};
 
 use super::fields::truncate_text;
 use super::inputs::Inputs;
-use super::problem::{Aspect, Problem, Problems};
-
-/// The type of each aspect's condition, and its status during a problem.
-const CONDITIONS: [(Aspect, &str, bool); 17] = [
-    (Aspect::Readiness, names::CONDITION_READY, false),
-    (Aspect::Writes, names::CONDITION_AVAILABLE, false),
-    (Aspect::Redundancy, names::CONDITION_SAFE, false),
-    (Aspect::Change, names::CONDITION_RECONCILING, true),
-    (Aspect::Stall, names::CONDITION_STALLED, true),
-    (Aspect::Groups, names::CONDITION_GROUPS_IN_SYNC, false),
-    (Aspect::Upstream, site::CONDITION_REPLICATING, false),
-    (Aspect::Sites, site::CONDITION_SITES_CONNECTED, false),
-    (Aspect::Services, names::CONDITION_SERVICE_REFUSED, true),
-    (Aspect::Relay, names::CONDITION_RELAY_READY, false),
-    (Aspect::Import, names::CONDITION_IMPORTING, true),
-    (Aspect::Storage, names::CONDITION_STORAGE_WARNING, true),
-    (Aspect::Damage, names::CONDITION_DATA_DAMAGED, true),
-    (Aspect::Latency, names::CONDITION_SLOW_NODES, true),
-    (Aspect::Restore, backup::CONDITION_RESTORED, false),
-    (Aspect::Backups, backup::CONDITION_BACKED_UP, false),
-    (
-        Aspect::EarlierArchive,
-        backup::CONDITION_EARLIER_ARCHIVE,
-        true,
-    ),
-];
-
-impl Aspect {
-    /// The aspect's condition in `status`.
-    pub(crate) fn condition(self, status: &StandbyClusterStatus) -> Option<&Condition> {
-        let (_, kind, _) = CONDITIONS.iter().find(|(aspect, ..)| *aspect == self)?;
-        status.conditions.iter().find(|found| found.type_ == *kind)
-    }
-}
+use super::problem::{Aspect, CONDITIONS, Problem, Problems};
 
 /// Each condition has the reason of its first problem, and the messages and remedies of all.
 pub(super) fn conditions(inputs: Inputs<'_>, problems: &Problems) -> Vec<Condition> {

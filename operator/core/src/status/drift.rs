@@ -10,72 +10,55 @@ use crate::model::Action;
 use crate::rules::rollout;
 use crate::tracker::Impact;
 
-/// What shows whether a field is in effect.
-enum Evidence {
-    Comparison(fn(Inputs<'_>) -> Option<Problem>),
-    /// A condition of its own, whose problems are in the list already.
-    Condition,
-    /// The field only steers the operator or a running node, so it is in effect once it is valid.
-    Validity,
-}
+/// Finds a field that is not in effect.
+type Comparison = fn(Inputs<'_>) -> Option<Problem>;
 
-/// The fields of the spec, by their evidence. A test requires every field of the CRD to be here.
-const FIELDS: [(Evidence, &str); 9] = [
+/// The fields of the spec, by what compares them. A test requires every field of the CRD to be here.
+const FIELDS: [(Comparison, &str); 9] = [
     (
-        Evidence::Comparison(outdated_pods),
+        outdated_pods,
         "etcd image imagePullPolicy imagePullSecrets placement podMetadata podTemplate reads \
          resources tls.client tls.clientCASecret tls.serverSecret zeo",
     ),
-    (Evidence::Comparison(leaving_node), "instances"),
-    (Evidence::Comparison(small_volume), "storage.size"),
+    (leaving_node, "instances"),
+    (small_volume, "storage.size"),
+    (other_class, "storage.storageClassName"),
+    (refused_object, "networkPolicy services tls.extraNames"),
     (
-        Evidence::Comparison(other_class),
-        "storage.storageClassName",
-    ),
-    (
-        Evidence::Comparison(refused_object),
-        "networkPolicy services tls.extraNames",
-    ),
-    (
-        Evidence::Comparison(next_step),
+        next_step,
         "deletionProtection formatLevel storage.deletionPolicy storage.maxSize",
     ),
-    (Evidence::Comparison(preferred_node), "failover.preference"),
+    (preferred_node, "failover.preference"),
+    // These have conditions of their own, whose problems are in the list already.
     (
-        Evidence::Condition,
+        |_| None,
         "backup bootstrap durability feed hibernated interface relay replicaGroups replicaOf \
          synchronousStandbys",
     ),
+    // These only steer the operator or a running node, so they are in effect once they are valid.
     (
-        Evidence::Validity,
+        |_| None,
         "failover.detection failover.limit failover.mode failover.replaceAfterMs \
          failover.replaceSlowNodes maintenance scrub storage.hibernateOnLocalDisks",
     ),
 ];
 
 pub(super) fn differences(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
-    FIELDS
-        .iter()
-        .filter_map(move |(evidence, _)| match evidence {
-            Evidence::Comparison(compare) => compare(inputs),
-            Evidence::Condition | Evidence::Validity => None,
-        })
+    FIELDS.iter().filter_map(move |(find, _)| find(inputs))
 }
 
 fn outdated_pods(inputs: Inputs<'_>) -> Option<Problem> {
     let observation = inputs.observation;
     let outdated = observation.all_nodes().filter_map(|(name, facts)| {
-        let current = &observation.cluster.desired_for(name).built_from;
-        (facts.pod.as_ref()?.built_from.as_ref() != Some(current)).then_some(name.as_str())
+        (!observation.cluster.is_current(name, facts.pod.as_ref()?)).then_some(name.as_str())
     });
-    let names = Vec::from_iter(outdated).join(", ");
-    let mut problem = Spec.problem(Reason::RollingUpdate, format!("update {names}"));
-    if let rollout::RolloutStep::Waiting { why, .. } = &inputs.plan.rollout {
-        problem = problem.with_remedy(format!("waiting: {why}"));
-    } else if let Some(step) = inputs.plan.deferred.first() {
-        // The update of a replica group says there why it waits.
-        problem = problem.with_remedy(&step.why);
-    }
+    let names = Vec::from_iter(outdated);
+    let mut problem = Spec.problem(
+        Reason::RollingUpdate,
+        format!("update {}", names.join(", ")),
+    );
+    let delays = &inputs.plan.update_delays;
+    problem.remedy = names.iter().find_map(|name| delays.get(*name).cloned());
     (!names.is_empty()).then_some(problem)
 }
 
@@ -128,11 +111,26 @@ fn next_step(inputs: Inputs<'_>) -> Option<Problem> {
     Some(Spec.problem(Reason::Progressing, what).with_remedy(why))
 }
 
-/// The planner has no step for a preferred node that is unfit to take over.
+/// The planner has no step for a preference that names nothing, or a node that is unfit to take over.
 fn preferred_node(inputs: Inputs<'_>) -> Option<Problem> {
     let observation = inputs.observation;
     let rank = observation.preference_rank(&observation.view()?.primary.name);
-    let mut wanted = observation.cluster.wanted.iter();
+    let (policy, mut wanted) = (
+        &observation.cluster.policy,
+        observation.cluster.wanted.iter(),
+    );
+    let pods = wanted.clone().filter_map(|name| observation.pod(name));
+    let zones = pods.filter_map(|pod| pod.zone.as_ref()).collect();
+    for (field, given, known) in [
+        ("nodes", &policy.nodes, Vec::from_iter(wanted.clone())),
+        ("zones", &policy.zones, zones),
+    ] {
+        if !given.is_empty() && !given.iter().any(|entry| known.contains(&entry)) {
+            let what = format!("correct failover.preference.{field}");
+            let why = format!("no node that may take over matches {}", given.join(" or "));
+            return Some(Spec.problem(Reason::Progressing, what).with_remedy(why));
+        }
+    }
     let name = wanted.find(|name| observation.preference_rank(name) < rank)?;
     let problem = Spec.problem(Reason::Progressing, format!("switch over to {name}"));
     Some(problem.with_remedy("failover.preference ranks it higher, but it cannot take over now"))

@@ -84,7 +84,7 @@ fn title(inputs: Inputs<'_>, problem: &Problem, unhealthy: &[&str]) -> Option<St
                 names => format!("Damaged data on {}", names.join(", ")),
             }
         }
-        (A::Change, _) => match &plan.storage.class_change {
+        (A::Change, _) => match &plan.class_change {
             Some(progress) => format!("Replacing volumes: {progress}"),
             None => rollout_progress(&plan.rollout)?,
         },
@@ -144,15 +144,13 @@ fn obstacle(reason: Reason, phase: Phase) -> &'static str {
 /// The progress of a rolling update. `None` if there is none, or if it is not waiting for a
 /// particular node.
 fn rollout_progress(step: &RolloutStep) -> Option<String> {
-    let left = step.left();
-    let pods = if left == 1 { "pod" } else { "pods" };
-    match step {
-        RolloutStep::Replace { node, .. } | RolloutStep::Demote { node, .. } => Some(format!(
-            "Rolling update: {node} is next, {left} {pods} left"
-        )),
-        RolloutStep::Waiting { on: Some(node), .. } => Some(format!(
-            "Rolling update: waiting for {node}, {left} {pods} left"
-        )),
-        RolloutStep::Waiting { on: None, .. } | RolloutStep::Done => None,
-    }
+    let (state, left) = match step {
+        RolloutStep::Replace { node, left, .. } | RolloutStep::Demote { node, left, .. } => {
+            (format!("{node} is next"), left)
+        }
+        RolloutStep::Waiting { on, left, .. } => (format!("waiting for {}", on.as_ref()?), left),
+        RolloutStep::Done => return None,
+    };
+    let pods = if *left == 1 { "pod" } else { "pods" };
+    Some(format!("Rolling update: {state}, {left} {pods} left"))
 }

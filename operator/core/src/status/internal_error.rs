@@ -26,10 +26,13 @@ pub fn after_internal_error(
         (names::CONDITION_SAFE, "False", reason),
         (names::CONDITION_STALLED, "True", reason),
     ];
-    let mut status = with_conditions(resource, conditions, &message, wall);
-    status.phase = Some("Waiting for user action: the operator has a bug".to_owned());
-    status.why = Some(truncate_text(&message));
-    status
+    stalled(
+        resource,
+        conditions,
+        "the operator has a bug",
+        &message,
+        wall,
+    )
 }
 
 /// The status of a new cluster that does not start on the retained PVCs.
@@ -47,17 +50,17 @@ pub fn after_refusal(
         (names::CONDITION_STALLED, "True", reason),
         (CONDITION_RESTORED, "False", not_restored),
     ];
-    let mut status = with_conditions(resource, conditions, refusal, wall);
+    let mut status = stalled(resource, conditions, "the restore failed", refusal, wall);
     status.observed_generation = resource.metadata.generation;
-    status.phase = Some("Waiting for user action: the restore failed".to_owned());
-    status.why = Some(truncate_text(refusal));
     status
 }
 
-/// The stored status of `resource`, with each type of condition set to a status and a reason.
-fn with_conditions(
+/// The stored status of `resource`, with `obstacle` in the headline, and each type of condition set to a
+/// status and a reason.
+fn stalled(
     resource: &StandbyCluster,
     wanted: [(&str, &str, ConditionReason); 4],
+    obstacle: &str,
     message: &str,
     wall: Timestamp,
 ) -> StandbyClusterStatus {
@@ -68,5 +71,7 @@ fn with_conditions(
         status.conditions.retain(|old| old.type_ != new.type_);
         status.conditions.push(new);
     }
+    status.phase = Some(format!("Waiting for user action: {obstacle}"));
+    status.why = Some(truncate_text(message));
     status
 }

@@ -16,7 +16,6 @@ mod internal_error;
 mod nodes;
 mod normalize;
 mod outage;
-mod problem;
 mod readiness;
 mod refusals;
 mod relay;
@@ -36,8 +35,8 @@ use self::fields::{saturating_i32, saturating_i64, truncate_text};
 pub(crate) use self::inputs::Inputs;
 pub use self::internal_error::{after_internal_error, after_refusal};
 pub use self::normalize::{differs, strip_numbers};
-pub(crate) use self::problem::{Aspect, Problems, State};
-use crate::model::{Moment, Observation};
+pub(crate) use crate::model::problem::{Aspect, Problems, State};
+use crate::model::{Moment, Observation, problem};
 use crate::plan::Plan;
 use crate::rules::site::own_nodes;
 use crate::tracker::Tracker;
@@ -60,28 +59,15 @@ pub fn status(
         previous,
         moment,
     };
-    let (mut status, problems) = draft(inputs, spec_error);
-    summarize(inputs, &problems, &mut status);
-    status
+    build(inputs, spec_error, |_, _| {})
 }
 
-/// Sets the conditions, the headline and its explanation.
-pub(crate) fn summarize(
-    inputs: Inputs<'_>,
-    problems: &Problems,
-    status: &mut StandbyClusterStatus,
-) {
-    let unhealthy = nodes::unhealthy(inputs, &status.nodes);
-    let (headline, why) = headline::headline(inputs, problems, &unhealthy);
-    (status.phase, status.why) = (Some(headline), Some(truncate_text(&why)));
-    status.conditions = conditions::conditions(inputs, problems);
-}
-
-/// The status without its summary, and the problems apart from those of backups.
-pub(crate) fn draft(
+/// Builds the status. `complete` adds the backups' fields and problems before they are summarized.
+pub(crate) fn build(
     inputs: Inputs<'_>,
     spec_error: Option<&str>,
-) -> (StandbyClusterStatus, Problems) {
+    complete: impl FnOnce(&mut StandbyClusterStatus, &mut Problems),
+) -> StandbyClusterStatus {
     let (observation, plan, previous) = (inputs.observation, inputs.plan, inputs.previous);
     let cluster = &observation.cluster;
     let view = observation.view();
@@ -109,9 +95,9 @@ pub(crate) fn draft(
         .iter()
         .find(|row| unhealthy.contains(&row.name.as_str()));
     let cause = first_unhealthy.map(|row| format!("; {}: {}", row.name, row.reason));
-    let problems = problems(inputs, healthy, &cause.unwrap_or_default(), spec_error);
+    let mut problems = problems(inputs, healthy, &cause.unwrap_or_default(), spec_error);
     let scrubs = scrubs::rows(inputs);
-    let status = StandbyClusterStatus {
+    let mut status = StandbyClusterStatus {
         observed_generation: Some(cluster.generation),
         next: requests::next_steps(plan),
         options: requests::options(plan),
@@ -137,7 +123,11 @@ pub(crate) fn draft(
         failovers: failovers::rows(inputs),
         ..Default::default()
     };
-    (status, problems)
+    complete(&mut status, &mut problems);
+    let (headline, why) = headline::headline(inputs, &problems, &unhealthy);
+    (status.phase, status.why) = (Some(headline), Some(truncate_text(&why)));
+    status.conditions = conditions::conditions(inputs, &problems);
+    status
 }
 
 fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<&str>) -> Problems {
@@ -158,8 +148,12 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     routes::report(inputs, &mut problems);
     problems.list.extend(storage::import(inputs));
     problems.list.extend(storage::warnings(inputs));
-    problems.list.extend(scrubs::damage(inputs));
+    problems.list.extend(scrubs::mismatch(inputs));
+    problems.list.extend(inputs.planned(Aspect::Damage));
     problems.list.extend(nodes::slow(inputs));
     problems.list.extend(drift::differences(inputs));
+    // These are the least urgent problems of their conditions.
+    let minor = [ConditionReason::Repairing, ConditionReason::ReplicaSlow];
+    (problems.list).sort_by_key(|problem| minor.contains(&problem.reason));
     problems
 }

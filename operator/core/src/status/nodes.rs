@@ -7,7 +7,7 @@ use standby_api::reasons::ConditionReason;
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use super::problem::{Aspect, Problem};
-use crate::health::compatibility::Mismatch;
+use crate::health::compatibility::mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
 use crate::model::{
@@ -80,18 +80,16 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
     row
 }
 
-/// The problems of `SlowNodes`. The nodes that writes wait for are first.
-pub(super) fn slow(inputs: Inputs<'_>) -> Vec<Problem> {
-    let mut problems = Vec::from_iter(inputs.plan.slow_nodes.iter().map(|node| {
+/// The problems of `SlowNodes`.
+pub(super) fn slow(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
+    inputs.plan.slow_nodes.iter().map(move |node| {
         let reason = if inputs.observation.view_needs(&node.name) {
             ConditionReason::WritesDelayed
         } else {
             ConditionReason::ReplicaSlow
         };
         Aspect::Latency.problem(reason, node.to_string())
-    }));
-    problems.sort_by_key(|problem| problem.reason == ConditionReason::ReplicaSlow);
-    problems
+    })
 }
 
 /// The wanted nodes that have no healthy row.
@@ -112,8 +110,8 @@ pub(super) fn check_health(
         return Err(held.to_string());
     }
     let pod = facts.pod.as_ref().ok_or("it has no pod")?;
-    if let Some(mismatch) = Mismatch::of(observation, facts) {
-        return Err(mismatch.describe(name));
+    if let Some(mismatch) = mismatch(observation, name, facts) {
+        return Err(mismatch.message);
     }
     let Some(report) = facts.live() else {
         // Why the container is not running is more useful than the resulting connection error.

@@ -9,7 +9,7 @@ use crate::tracker::{Impact, Refusal, Writer};
 fn worst(inputs: Inputs<'_>) -> Option<&Refusal> {
     // The nodes of a replica cluster are written like a group's.
     let is_replica = inputs.observation.cluster.sites.is_replica();
-    let with_checks = !inputs.plan.storage.is_separating;
+    let with_checks = !inputs.plan.is_separating;
     inputs.tracker.refusals.worst(is_replica, with_checks)
 }
 

@@ -7,25 +7,28 @@ use standby_api::reasons::RelayReason;
 use standby_api::{addresses, names};
 
 use super::inputs::Inputs;
+use super::problem::State;
 use crate::limits::{HOSTS_IN_MESSAGE_MAX, HOSTS_WITHOUT_RELAY_LISTED_MAX};
 use crate::model::{Observation, RelayAbsence, RelayFacts};
 use crate::resources::limits::PORT_PROBE;
 use crate::rules::relay::relay_fallbacks;
 use crate::spec::relay::Routing;
 
-/// The reason and the message of `RelayReady`, unless an object was refused.
-pub(super) fn state(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {
-    let (reason, message) = coverage(inputs, facts);
-    // A relay that is not up to date may lack the ports.
-    if !facts.has_member_ports || !matches!(reason, RelayReason::Running | RelayReason::Sidecar) {
-        return (reason, message);
+/// The state of `RelayReady`, unless an object was refused.
+pub(super) fn state(inputs: Inputs<'_>, facts: &RelayFacts) -> State<RelayReason> {
+    use RelayReason::{Running, Sidecar, Updating};
+
+    match coverage(inputs, facts) {
+        // A relay that is not up to date may lack the ports.
+        (reason @ (Running | Sidecar), message) if facts.has_member_ports => {
+            let name = addresses::relay_name(&inputs.observation.cluster.name);
+            let endpoints = addresses::MEMBER_PORTS.map(|port| format!("{name}:{port}"));
+            let endpoints = endpoints.join(",");
+            State::holds(reason, format!("{message}; the endpoints are {endpoints}"))
+        }
+        (reason @ (Running | Sidecar | Updating), message) => State::holds(reason, message),
+        (reason, message) => State::fails(reason, message),
     }
-    let name = addresses::relay_name(&inputs.observation.cluster.name);
-    let endpoints = addresses::MEMBER_PORTS.map(|port| format!("{name}:{port}"));
-    (
-        reason,
-        format!("{message}; the endpoints are {}", endpoints.join(",")),
-    )
 }
 
 fn coverage(inputs: Inputs<'_>, facts: &RelayFacts) -> (RelayReason, String) {

@@ -9,7 +9,7 @@ use standby_api::{NextStep, OptionStatus, OrderOutcome, OrderStatus, names};
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use crate::model::Moment;
-use crate::plan::{Outcome, Plan, RequestVerdict};
+use crate::plan::{Plan, RequestVerdict};
 
 /// The stored rows merged with the current requests, newest first. A withdrawn request keeps its
 /// last row.
@@ -46,12 +46,9 @@ fn row(
     }
     let was_accepted = previous.is_some_and(|row| row.outcome == OrderOutcome::Accepted);
     let outcome = match verdict.outcome {
-        Outcome::Accepted => OrderOutcome::Accepted,
-        Outcome::Done => OrderOutcome::Done,
-        Outcome::Refused => OrderOutcome::Refused,
         // The pods that were to be restarted are gone.
-        Outcome::Expired if was_accepted && verdict.name == "restart" => OrderOutcome::Done,
-        Outcome::Expired => OrderOutcome::Void,
+        OrderOutcome::Void if was_accepted && verdict.name == "restart" => OrderOutcome::Done,
+        outcome => outcome,
     };
     let time = previous
         .filter(|row| row.outcome == outcome)

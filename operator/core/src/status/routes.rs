@@ -1,9 +1,9 @@
 //! The conditions `ServiceRefused` and `RelayReady`.
 
-use standby_api::reasons::{ConditionReason, RelayReason};
+use standby_api::reasons::ConditionReason;
 
 use super::inputs::Inputs;
-use super::problem::{Aspect, Problems, State};
+use super::problem::{Aspect, Problems};
 use super::relay;
 use crate::tracker::Route;
 
@@ -25,17 +25,5 @@ pub(super) fn report(inputs: Inputs<'_>, problems: &mut Problems) {
     if let Some(problem) = refused(Aspect::Relay, Route::Relay) {
         return problems.list.push(problem);
     }
-    let (reason, message) = relay::state(inputs, facts);
-    let works = matches!(
-        reason,
-        RelayReason::Running | RelayReason::Updating | RelayReason::Sidecar
-    );
-    problems.set(
-        Aspect::Relay,
-        State {
-            works,
-            reason,
-            message,
-        },
-    );
+    problems.set(Aspect::Relay, relay::state(inputs, facts));
 }

@@ -10,7 +10,7 @@ use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use super::problem::{Aspect, Problem};
 use crate::model::{NodeFacts, Observation, ScrubReport};
-use crate::plan::{Delay, Outcome, RequestVerdict};
+use crate::plan::RequestVerdict;
 use crate::rules::damage;
 
 /// Every node in the spec, whether or not it exists now.
@@ -69,18 +69,10 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
     })
 }
 
-/// The problems of `DataDamaged`: copies that differ, that cannot be rebuilt, and that will be.
-pub(super) fn damage(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
-    let mut rebuilds = Vec::from_iter(inputs.plan.storage.rebuilds.iter().map(
-        |delay| match delay {
-            Delay::Blocked(why) => Aspect::Damage.problem(ConditionReason::RepairBlocked, why),
-            Delay::Waiting(why) => Aspect::Damage.problem(ConditionReason::Repairing, why),
-        },
-    ));
-    rebuilds.sort_by_key(|problem| problem.reason == ConditionReason::Repairing);
-    let mismatch = damage::hash_mismatch(inputs.observation);
-    let mismatch = mismatch.map(|why| Aspect::Damage.problem(ConditionReason::HashMismatch, why));
-    mismatch.into_iter().chain(rebuilds)
+/// Copies that differ. The planner finds the other problems of `DataDamaged`.
+pub(super) fn mismatch(inputs: Inputs<'_>) -> Option<Problem> {
+    let why = damage::hash_mismatch(inputs.observation)?;
+    Some(Aspect::Damage.problem(ConditionReason::HashMismatch, why))
 }
 
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
@@ -130,19 +122,22 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
         }
     }
     let (outcome, reason) = if observation.cluster.hibernated {
-        (Outcome::Refused, "the cluster is hibernated".to_owned())
+        (
+            OrderOutcome::Refused,
+            "the cluster is hibernated".to_owned(),
+        )
     } else if !pending.is_empty() {
         let done = 100 - remaining.div_ceil(nodes);
         let pending = pending.join(", ");
         problems.insert(0, format!("{done} % verified, waiting for {pending}"));
-        (Outcome::Accepted, problems.join("; "))
+        (OrderOutcome::Accepted, problems.join("; "))
     } else if problems.is_empty() {
         (
-            Outcome::Done,
+            OrderOutcome::Done,
             format!("{nodes} of {nodes} copies are intact"),
         )
     } else {
-        (Outcome::Refused, problems.join("; "))
+        (OrderOutcome::Refused, problems.join("; "))
     };
     Some(RequestVerdict {
         name: name.to_owned(),

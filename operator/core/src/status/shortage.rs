@@ -12,17 +12,15 @@ use crate::rules::rollout::{self, space};
 /// What would give a full node more space.
 pub(super) enum Remedy {
     /// The spec grants no more, so the user must change it or delete data.
-    EditSpec(&'static str),
+    EditSpec(String),
     /// The spec grants more, and this is what remains to be done.
     Pending(String),
 }
 
 impl Remedy {
     pub(super) fn text(&self) -> &str {
-        match self {
-            Self::EditSpec(text) => text,
-            Self::Pending(text) => text,
-        }
+        let (Self::EditSpec(text) | Self::Pending(text)) = self;
+        text
     }
 }
 
@@ -95,7 +93,7 @@ pub(super) fn remedy(inputs: Inputs<'_>, report: &NodeReport) -> Option<Remedy> 
     } else {
         profile.quota_advice?
     };
-    Some(Remedy::EditSpec(advice))
+    Some(Remedy::EditSpec(advice.to_owned()))
 }
 
 /// What the update that gives `name` more space is waiting for.
@@ -103,7 +101,7 @@ fn pending_update(inputs: Inputs<'_>, name: &str) -> String {
     let due = rollout::due(inputs.observation, name);
     let kept = due.filter(|due| due.role_only && due.pod.cordoned);
     let why = match (kept, &inputs.plan.rollout) {
-        (Some(due), _) => format!("{}, and its pod stays until it is evicted", due.why()),
+        (Some(due), _) => due.why_kept(),
         (None, RolloutStep::Waiting { why, .. }) => why.clone(),
         _ => return "an update is about to make room".to_owned(),
     };
@@ -120,7 +118,7 @@ fn is_too_small(observation: &Observation, name: &str, pvc: &PvcFacts) -> bool {
 fn volume_replacement(observation: &Observation, full: &str) -> String {
     let is_due = |name: &&str| {
         let report = observation.live_by_name(name);
-        let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
+        let pvc = observation.pvc(name);
         report.is_some_and(NodeReport::needs_larger_volume)
             && pvc.is_some_and(|pvc| is_too_small(observation, name, pvc))
     };

@@ -8,7 +8,7 @@ use super::fields::saturating_i64;
 use super::groups;
 use super::inputs::Inputs;
 use super::problem::{Aspect, State};
-use crate::model::{FeedFailure, FeedState, NodeFacts, Observation, Subscription};
+use crate::model::{FeedState, NodeFacts, Observation, Subscription};
 use crate::rules::site;
 
 /// Whether replication between sites works, and why.
@@ -152,7 +152,7 @@ fn link_of(observation: &Observation, feeds: &[&Subscription]) -> Link {
     }
     let failures = feeds
         .iter()
-        .filter_map(|feed| Some((reason_of(feed.failure?), &feed.failure_message)));
+        .filter_map(|feed| Some((feed.failure?, &feed.failure_message)));
     let worst = failures.max_by_key(|(reason, _)| reason.needs_intervention());
     match (worst, site::token(observation)) {
         (Some((reason, message)), _) if reason.needs_intervention() => {
@@ -173,20 +173,6 @@ fn link_of(observation: &Observation, feeds: &[&Subscription]) -> Link {
             let message = "no source reaches a primary that accepts writes";
             Link::fails(SiteReason::SourceUnreachable, message)
         }
-    }
-}
-
-fn reason_of(failure: FeedFailure) -> SiteReason {
-    match failure {
-        FeedFailure::Unreachable => SiteReason::SourceUnreachable,
-        FeedFailure::Behind => SiteReason::SourceBehind,
-        FeedFailure::Diverged => SiteReason::Diverged,
-        FeedFailure::OtherCluster | FeedFailure::OtherInterface => SiteReason::ForeignFeed,
-        FeedFailure::NewerFormat => SiteReason::NewerFormat,
-        FeedFailure::SiteNotListed => SiteReason::SiteNotListed,
-        FeedFailure::NoCredential => SiteReason::SecretMissing,
-        FeedFailure::CertificateRejected => SiteReason::CertificateRejected,
-        FeedFailure::CertificateExpired => SiteReason::CertificateExpired,
     }
 }
 

@@ -19,15 +19,13 @@ use crate::tracker::Impact;
 /// What needs manual intervention, whether or not writes have stopped. The most urgent is first.
 pub(super) fn stalls(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
     let observation = inputs.observation;
-    let mismatch = mismatches(observation).next();
     let link = site::link(observation).filter(|(_, link)| link.reason.needs_intervention());
     let expired = inputs.tracker.certificates.expired(Impact::Indirect);
     let rollback = Hold::after_any_rollback(&observation.cluster);
-    let evacuation = inputs.plan.storage.blocked_evacuation.as_ref();
     [
         of_phase(inputs),
-        mismatch.map(|(name, found)| Stall.problem(found.reasons().0, found.describe(name))),
-        evacuation.map(|(reason, message)| Stall.problem(*reason, message)),
+        mismatches(observation).next(),
+        inputs.planned(Stall).next(),
         link.map(|(_, link)| Stall.problem(Reason::SiteLinkBroken, link.message)),
         refusals::stalling(inputs).map(|message| Stall.problem(Reason::ObjectRefused, message)),
         expired.map(|message| Stall.problem(Reason::CertificateExpired, message)),
@@ -116,7 +114,7 @@ pub(super) fn change(inputs: Inputs<'_>, problems: &Problems) -> State {
         return State::fails(Reason::RollingUpdate, why);
     }
     if matches!(plan.phase, Phase::Healthy | Phase::Replica)
-        && let Some(progress) = &plan.storage.class_change
+        && let Some(progress) = &plan.class_change
     {
         return State::fails(Reason::ReplacingVolumes, progress);
     }

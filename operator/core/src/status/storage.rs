@@ -40,8 +40,7 @@ pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<Problem> {
         );
         warnings.push(Storage.problem(Reason::InodesLow, message));
     }
-    let planned = inputs.plan.storage.warnings.iter();
-    warnings.extend(planned.map(|(reason, message)| Storage.problem(*reason, message)));
+    warnings.extend(inputs.planned(Storage));
     warnings.extend(observation.all_nodes().filter_map(|(name, facts)| {
         let why = facts.scrub()?.failure.as_ref()?;
         let message = format!("{name} cannot verify its data: {why}");

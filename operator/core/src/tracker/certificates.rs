@@ -2,11 +2,10 @@
 
 use jiff::Timestamp;
 use standby_api::StandbyClusterStatus;
-use standby_api::names::{CONDITION_AVAILABLE, CONDITION_READY, CONDITION_STALLED};
 use standby_api::reasons::{ConditionReason, EventReason};
 
 use super::Impact;
-use crate::model::Event;
+use crate::model::{Aspect, Event};
 use crate::resources::expiry::{Expiry, Purpose, Supplied};
 
 /// The warning about each such certificate, and what it means for clients once nothing can replace it.
@@ -26,15 +25,14 @@ impl Certificates {
 
     /// Keeps what the previous leader reported until the Secrets have been read.
     pub(super) fn restore(&mut self, status: &StandbyClusterStatus) {
-        let reason = ConditionReason::CertificateExpired.as_str();
-        let kinds = [
-            (CONDITION_AVAILABLE, Impact::Writes),
-            (CONDITION_READY, Impact::Clients),
-            (CONDITION_STALLED, Impact::Indirect),
+        let aspects = [
+            (Aspect::Writes, Impact::Writes),
+            (Aspect::Readiness, Impact::Clients),
+            (Aspect::Stall, Impact::Indirect),
         ];
-        let reported = kinds.into_iter().find_map(|(kind, impact)| {
-            let mut conditions = status.conditions.iter();
-            let found = conditions.find(|found| found.type_ == kind && found.reason == reason)?;
+        let reported = aspects.into_iter().find_map(|(aspect, impact)| {
+            let is_expired = aspect.had(ConditionReason::CertificateExpired, status);
+            let found = aspect.condition(status).filter(|_| is_expired)?;
             let event = Event::new(EventReason::CertificateExpired, &found.message);
             Some((event, Some(impact)))
         });

@@ -7,12 +7,11 @@
 use std::collections::BTreeMap;
 
 use standby_api::StandbyClusterStatus;
-use standby_api::names::{CONDITION_AVAILABLE, CONDITION_STALLED};
 use standby_api::reasons::{BackupReason, Phase};
 use standby_core::{Index, Micros, NodeId};
 
 use crate::limits;
-use crate::model::{Moment, NodeReport};
+use crate::model::{Aspect, Moment, NodeReport};
 
 /// The outage in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,24 +48,22 @@ impl Outage {
 
     /// The outage that the previous leader reported, if there was one.
     pub(super) fn restore(status: &StandbyClusterStatus, moment: Moment) -> Option<Self> {
-        let find = |kind, value| {
-            let mut conditions = status.conditions.iter();
-            conditions.find(|found| found.type_ == kind && found.status == value)
-        };
-        let intended = [
-            Phase::Hibernating.as_str(),
-            Phase::Hibernated.as_str(),
-            Phase::Replica.as_str(),
-            BackupReason::Mirroring.as_str(),
-        ];
-        let unavailable = find(CONDITION_AVAILABLE, "False")
-            .filter(|found| !intended.contains(&found.reason.as_str()))?;
+        let unavailable = Aspect::Writes.condition(status)?;
+        let intended = [Phase::Hibernating, Phase::Hibernated, Phase::Replica];
+        if unavailable.status != "False"
+            || intended
+                .into_iter()
+                .any(|phase| Aspect::Writes.had(phase, status))
+            || Aspect::Writes.had(BackupReason::Mirroring, status)
+        {
+            return None;
+        }
         let ago = moment
             .wall
             .duration_since(unavailable.last_transition_time.0);
         let mut inherited_ms = u64::try_from(ago.as_millis()).unwrap_or(0);
         // The outage may be advancing or over, and this leader needs a moment to see that.
-        if find(CONDITION_STALLED, "True").is_none() {
+        if (Aspect::Stall.condition(status)).is_none_or(|stalled| stalled.status != "True") {
             inherited_ms = inherited_ms.min(limits::OUTAGE_IDLE_MS - limits::TRIAL_OUTAGE_MS);
         }
         Some(Self {

@@ -50,6 +50,29 @@ fn a_missing_key_is_named_by_its_field_and_its_secret() {
 }
 
 #[test]
+fn missing_credentials_are_called_missing() {
+    let condition = |keys: &str| {
+        let message = format!(
+            "the credentials lack AWS_ACCESS_KEY_ID; they have {keys}. Give it in the credentials Secret, \
+             in --credentials-dir or in the environment, or use workload identity"
+        );
+        failing("InvalidConfiguration", &message).condition("BackedUp")
+    };
+    let missing = condition("[]");
+    let start = "False InvalidConfiguration: spec.backup.store.credentialsSecret (Secret ";
+    assert!(missing.starts_with(start), "{missing}");
+    assert!(
+        missing.ends_with("): it does not exist, or holds no key"),
+        "{missing}"
+    );
+    let incomplete = condition(r#"["user"]"#);
+    assert!(
+        incomplete.contains("lack AWS_ACCESS_KEY_ID"),
+        "{incomplete}"
+    );
+}
+
+#[test]
 fn a_requested_backup_is_refused_unless_the_failure_may_pass() {
     for (reason, outcome) in [
         ("BucketNotFound", OrderOutcome::Refused),

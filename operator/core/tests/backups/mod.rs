@@ -139,8 +139,7 @@ impl World {
             plan: self.observation.first_plan(moment.now),
             observation: self.observation.clone(),
         };
-        (self.status, self.plan) =
-            reconciler.update_status_and_backups(&round, &self.facts, moment);
+        (self.status, self.plan) = reconciler.update_status(&round, &self.facts, moment);
         // The API server keeps only whole seconds.
         self.resource.status = serde_json::from_value(json!(self.status)).expect("a status");
         for action in self.plan.actions.clone() {

@@ -43,7 +43,7 @@ fn blocked_failover_lists_the_options_and_their_costs() {
         .map(|c| {
             format!(
                 "{} {}: {}",
-                c.action,
+                c.action.as_str(),
                 c.node.as_deref().unwrap_or("-"),
                 c.cost
             )

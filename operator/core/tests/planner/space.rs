@@ -249,7 +249,7 @@ fn a_volume_without_a_successor_is_reported_and_checked_again() {
         };
         assert_eq!(has_action(&plan, checks), is_checked, "{plan}");
         assert!(
-            plan.storage.warnings[0].1.contains("no provisioner"),
+            plan.problems[0].message.contains("no provisioner"),
             "{plan}"
         );
     }

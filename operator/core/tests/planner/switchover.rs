@@ -155,7 +155,7 @@ fn request_for_a_past_epoch_expires_and_for_a_future_one_is_refused() {
     let plan = steady_plan(&requested("db-3@1"));
     assert_eq!(
         (plan.phase, request_outcome(&plan).0),
-        (Phase::Healthy, Outcome::Expired)
+        (Phase::Healthy, Outcome::Void)
     );
     let plan = steady_plan(&requested("db-2@9"));
     assert_eq!(
@@ -247,7 +247,7 @@ fn target_failure_before_the_step_down_cancels_the_switchover() {
     let plan = steady_plan(&after);
     assert_eq!(
         (plan.phase, request_outcome(&plan).0),
-        (Phase::Healthy, Outcome::Expired)
+        (Phase::Healthy, Outcome::Void)
     );
 }
 

@@ -126,7 +126,11 @@ impl Driver {
     pub fn update_status(&mut self) -> StandbyClusterStatus {
         let round = self.round();
         let moment = self.operator.moment();
-        self.operator.reconciler.update_status(&round, moment)
+        let facts = standby_operator_core::model::BackupFacts::default();
+        self.operator
+            .reconciler
+            .update_status(&round, &facts, moment)
+            .0
     }
 
     /// Answers the pending read with `view`.

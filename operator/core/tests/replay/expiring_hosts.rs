@@ -3,6 +3,7 @@
 use serde_json::json;
 use standby_api::reasons::{ConditionReason, EventReason, Phase};
 use standby_core::Micros;
+use standby_operator_core::model::{Aspect, Problem};
 
 use crate::simulation::{Host, Sim};
 use crate::support::{ObservationExt, healthy_view, observed};
@@ -117,7 +118,7 @@ fn a_resync_delays_the_call_for_help_only_for_an_hour() {
     for (minutes, needs_help) in [(11, false), (61, true)] {
         let plan = observation.first_plan(Micros::from_millis(minutes * 60_000));
         assert_eq!(
-            plan.storage.blocked_evacuation.is_some(),
+            (plan.problems.iter()).any(|problem| problem.impact == Aspect::Stall),
             needs_help,
             "{plan}"
         );
@@ -213,13 +214,7 @@ fn two_nodes_keep_their_pods_when_the_toleration_is_dropped() {
 #[test]
 fn a_pod_that_karpenter_would_not_wait_for_is_reported_before_any_taint() {
     let mut sim = tolerating();
-    assert!(
-        sim.observe()
-            .first_plan(sim.now())
-            .storage
-            .warnings
-            .is_empty()
-    );
+    assert!(sim.observe().first_plan(sim.now()).problems.is_empty());
     sim.set_window(false);
     for (tolerations, advice) in [
         (json!([{"operator": "Exists"}]), "remove that toleration"),
@@ -230,7 +225,9 @@ fn a_pod_that_karpenter_would_not_wait_for_is_reported_before_any_taint() {
         let mut observation = sim.observe();
         observation.pod_of(2).skipped_by_drain = true;
         let plan = observation.first_plan(sim.now());
-        let (reason, message) = &plan.storage.warnings[0];
+        let Problem {
+            reason, message, ..
+        } = &plan.problems[0];
         assert_eq!(*reason, ConditionReason::DisruptionTolerated);
         assert!(
             message.starts_with("db-2 ") && message.contains(advice),
@@ -274,6 +271,20 @@ fn a_cluster_on_local_disks_in_a_cloud_hibernates_only_if_the_user_insists() {
     sim.restart_operator();
     sim.settle_in(Phase::Hibernated);
     assert_eq!(sim.condition("Stalled"), "False/Progressing");
+}
+
+#[test]
+fn a_new_leader_continues_a_hibernation_whatever_the_headline_says() {
+    let mut sim = on_local_volumes(3, 3);
+    (sim.in_cloud, sim.allows_invalid_spec) = (true, true);
+    sim.edit().storage.hibernate_on_local_disks = true;
+    sim.edit().hibernated = true;
+    sim.step();
+    assert_eq!(sim.phase(), Phase::Hibernating);
+    sim.edit().storage.hibernate_on_local_disks = false;
+    sim.resource.status.as_mut().unwrap().phase = Some("Another release's words".into());
+    sim.restart_operator();
+    sim.settle_in(Phase::Hibernated);
 }
 
 #[test]

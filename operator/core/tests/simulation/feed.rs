@@ -1,20 +1,21 @@
 //! The feed between two sites, each of which is a simulation of its own.
 
+use standby_api::reasons::SiteReason;
 use standby_core::Micros;
-use standby_operator_core::model::{FeedFailure, FeedState, NodeRole, SiteSubscriber, Superseded};
+use standby_operator_core::model::{FeedState, NodeRole, SiteSubscriber, Superseded};
 use standby_operator_core::reconciler::feed_targets;
 
 use super::{STEP_MS, Sim, Volume};
 
 impl Volume {
     /// Copies what `source` has beyond this log, as a subscriber of its feed.
-    fn pull(&mut self, source: &Self) -> Result<(), FeedFailure> {
+    fn pull(&mut self, source: &Self) -> Result<(), SiteReason> {
         if !source.log.starts_with(&self.log) {
             let is_behind = self.log.starts_with(&source.log);
             return Err(if is_behind {
-                FeedFailure::Behind
+                SiteReason::SourceBehind
             } else {
-                FeedFailure::Diverged
+                SiteReason::Diverged
             });
         }
         self.log.clone_from(&source.log);
@@ -39,7 +40,7 @@ impl Sim {
         for name in self.running_nodes() {
             let outcome = match source {
                 Some(source) => self.connect(site, &name, other, source),
-                None => Err(FeedFailure::Unreachable),
+                None => Err(SiteReason::SourceUnreachable),
             };
             let has_data = !self.volume_mut(&name).log.is_empty();
             if let Some(feed) = &mut self.process_mut(&name).feed.subscription {
@@ -67,10 +68,10 @@ impl Sim {
         name: &str,
         other: &mut Self,
         source: &str,
-    ) -> Result<(), FeedFailure> {
+    ) -> Result<(), SiteReason> {
         let mut listed = other.process_mut(source).feed_config.sites.iter();
         if !listed.any(|listed| listed.name == site) {
-            return Err(FeedFailure::SiteNotListed);
+            return Err(SiteReason::SiteNotListed);
         }
         let config = self.process_mut(name).feed_config.clone();
         let volume = self.volume_mut(name);
@@ -89,7 +90,7 @@ impl Sim {
                 epoch: loss.epoch,
             });
         } else {
-            return Err(FeedFailure::Unreachable);
+            return Err(SiteReason::SourceUnreachable);
         }
         Ok(())
     }

@@ -3,10 +3,10 @@
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use standby_api::OrderOutcome;
-use standby_api::reasons::EventReason;
+use standby_api::reasons::{EventReason, SiteReason};
 use standby_api::site::{SiteRole, Token};
 use standby_core::ClusterId;
-use standby_operator_core::model::{FeedFailure, FeedReport};
+use standby_operator_core::model::FeedReport;
 
 use super::World;
 use crate::simulation::Sim;
@@ -127,14 +127,13 @@ fn no_volume_is_discarded_unless_one_has_diverged() {
 fn every_failure_of_the_feed_is_named_and_costs_no_volume() {
     let mut world = World::new();
     for (failure, reason) in [
-        (FeedFailure::NoCredential, "SecretMissing"),
-        (FeedFailure::CertificateRejected, "CertificateRejected"),
-        (FeedFailure::CertificateExpired, "CertificateExpired"),
-        (FeedFailure::SiteNotListed, "SiteNotListed"),
-        (FeedFailure::OtherCluster, "ForeignFeed"),
-        (FeedFailure::OtherInterface, "ForeignFeed"),
-        (FeedFailure::NewerFormat, "NewerFormat"),
-        (FeedFailure::Diverged, "Diverged"),
+        (SiteReason::SecretMissing, "SecretMissing"),
+        (SiteReason::CertificateRejected, "CertificateRejected"),
+        (SiteReason::CertificateExpired, "CertificateExpired"),
+        (SiteReason::SiteNotListed, "SiteNotListed"),
+        (SiteReason::ForeignFeed, "ForeignFeed"),
+        (SiteReason::NewerFormat, "NewerFormat"),
+        (SiteReason::Diverged, "Diverged"),
     ] {
         // Longer than `failover.replaceAfterMs`.
         for _ in 0..50 {

@@ -143,3 +143,43 @@ fn a_mistyped_storage_class_is_named() {
     assert!(headline(&sim).ends_with("the volumes cannot be replaced"));
     assert!(why(&sim).contains("storage class missing"), "{}", why(&sim));
 }
+
+#[test]
+fn a_preference_that_names_nothing_is_not_healthy() {
+    let status_with = |nodes: &[&str], zones: &[&str]| {
+        let mut observation = observed(Some(healthy_view()));
+        observation.pod_of(1).zone = Some("east".into());
+        let policy = &mut observation.cluster.policy;
+        policy.nodes = nodes.iter().map(ToString::to_string).collect();
+        policy.zones = zones.iter().map(ToString::to_string).collect();
+        status_of(&observation, &mut Tracker::default(), None, moment(1))
+    };
+    for (status, field, given) in [
+        (status_with(&["db1", "db-9"], &[]), "nodes", "db1 or db-9"),
+        (status_with(&["db-1"], &["est"]), "zones", "est"),
+    ] {
+        let expected = format!("Pending: correct failover.preference.{field}");
+        assert_eq!(status.phase.unwrap(), expected);
+        assert!(status.why.unwrap().ends_with(&format!("matches {given}")));
+    }
+    let status = status_with(&["db-9", "db-1"], &["west", "east"]);
+    assert_eq!(status.phase.unwrap(), HEALTHY);
+}
+
+#[test]
+fn a_held_update_of_a_group_names_its_own_cause() {
+    let mut sim = Sim::with_group();
+    sim.set_window(false);
+    let placement = json!({"nodeSelector": {"region": "eu"}});
+    let group = json!({"name": "eu", "instances": 3, "placement": placement});
+    sim.set_field("replicaGroups", json!([group]));
+    // No image supports this level, so that step is deferred too, and comes first.
+    sim.set_field("formatLevel", json!(99));
+    sim.settle();
+    let first = &sim.status().next[0].action;
+    assert!(first.starts_with("raise the format level"), "{first}");
+    assert_eq!(
+        why(&sim),
+        "update db-eu-1, db-eu-2, db-eu-3; waiting for the next maintenance window"
+    );
+}

@@ -1,9 +1,11 @@
 //! A condition's message begins with what its reason stands for, because tables show only its start.
 
-use standby_api::reasons::GroupReason;
+use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_core::Micros;
-use standby_operator_core::model::{GroupName, Observation, RelayFacts, RelayHosts, SlowNode};
-use standby_operator_core::plan::{Delay, Plan};
+use standby_operator_core::model::{
+    Aspect, GroupName, Observation, Problem, RelayFacts, RelayHosts, SlowNode,
+};
+use standby_operator_core::plan::Plan;
 use standby_operator_core::status::status;
 use standby_operator_core::tracker::Tracker;
 
@@ -116,9 +118,15 @@ fn a_list_of_problems_begins_with_the_one_that_gives_the_reason() {
     plan.slow_nodes = vec![slow("db-3"), slow("db-2")];
     assert_start(&observation, &plan, "SlowNodes", "WritesDelayed: db-2");
 
-    plan.storage.rebuilds = vec![
-        Delay::Waiting("db-2 waits".into()),
-        Delay::Blocked("db-3 is kept".into()),
+    let damage = |reason, message: &str| Problem {
+        reason,
+        impact: Aspect::Damage,
+        message: message.into(),
+        remedy: None,
+    };
+    plan.problems = vec![
+        damage(ConditionReason::Repairing, "db-2 waits"),
+        damage(ConditionReason::RepairBlocked, "db-3 is kept"),
     ];
     assert_start(&observation, &plan, "DataDamaged", "RepairBlocked: db-3");
 }

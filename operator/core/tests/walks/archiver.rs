@@ -17,6 +17,11 @@ pub fn report(sim: &Sim, has_wrong_key: bool) -> Option<ArchiveReport> {
         let message = "--encryption-dir: it needs one key, or a file \"current\" with the name of \
                        one of its keys []";
         Some(("InvalidConfiguration", message))
+    } else if (store.credentials_secret.iter()).any(|secret| secret.name == MISTYPED) {
+        let message = "the credentials lack AWS_ACCESS_KEY_ID; they have []. Give it in the \
+                       credentials Secret, in --credentials-dir or in the environment, or use \
+                       workload identity";
+        Some(("InvalidConfiguration", message))
     } else if has_wrong_key {
         Some(("AccessDenied", "the key is wrong"))
     } else if store.url.contains(MISTYPED) {

@@ -12,7 +12,7 @@ pub const BROKEN: &str = "broken";
 pub const REFUSED: &str = "refused";
 /// This Secret does not exist until the administrator creates it.
 pub const MISSING_SECRET: &str = "missing";
-/// No bucket, Secret, storage class or time zone has this name.
+/// No bucket, Secret, `ConfigMap`, storage class or time zone has this name.
 pub const MISTYPED: &str = "mistyped";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +53,14 @@ pub enum Change {
     /// The Secret with the key of the backups.
     MistypedBackupKey,
     MistypedStorageClass,
+    /// The Secret with the credentials for the backups' store.
+    MistypedCredentials,
+    /// A volume of the pod template.
+    MistypedConfigMap,
 }
 
 impl Change {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 32] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -87,6 +91,8 @@ impl Change {
         MistypedBucket,
         MistypedBackupKey,
         MistypedStorageClass,
+        MistypedCredentials,
+        MistypedConfigMap,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -160,6 +166,14 @@ impl Change {
                 "encryptionSecret": {"name": MISTYPED},
             }}}),
             MistypedStorageClass => json!({"storage": {"storageClassName": MISTYPED}}),
+            MistypedCredentials => json!({"backup": {"store": {
+                "url": "s3://backups/db",
+                "credentialsSecret": {"name": MISTYPED},
+            }}}),
+            MistypedConfigMap => json!({"podTemplate": {"spec": {
+                "volumes": [{"name": "own", "configMap": {"name": MISTYPED}}],
+                "containers": [{"name": "node", "volumeMounts": [{"name": "own", "mountPath": "/own"}]}],
+            }}}),
         })
     }
 }

@@ -248,8 +248,7 @@ fn unapplied_field(sim: &Sim) -> Option<&'static str> {
         .any(|report| report.failure.is_none());
     let standbys = sim.recorded().map_or(0, |view| view.synchronous.len());
     let preferred = &sim.resource.spec.failover.preference.nodes;
-    let is_preferred = preferred.contains(&sim.primary())
-        || !preferred.iter().any(|name| sim.pods.contains_key(name));
+    let is_preferred = preferred.is_empty() || preferred.contains(&sim.primary());
     let fields = [
         (
             "the last edit",

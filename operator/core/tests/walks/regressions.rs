@@ -292,6 +292,19 @@ fn a_cluster_with_a_mistyped_bucket_is_not_called_healthy() {
 }
 
 #[test]
+fn a_cluster_with_a_mistyped_config_map_or_credentials_secret_is_not_called_healthy() {
+    for change in [MistypedConfigMap, MistypedCredentials] {
+        assert_passes(3, &[], &[(Change(change), 0)]);
+    }
+}
+
+#[test]
+fn a_cluster_that_prefers_a_removed_node_is_not_called_healthy() {
+    let events = [(Change(FailoverPolicy), 0), (Change(ScaleDown), 0)];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
 fn a_standby_is_rolled_back_with_a_primary_that_is_full_by_its_spec() {
     let events = [
         (Change(TooLowQuota), 1),

@@ -193,6 +193,7 @@ impl Walk {
         sim.missing_classes.insert(MISTYPED.into());
         sim.refused.insert(REFUSED.into());
         sim.missing_secrets.insert(MISSING_SECRET.into());
+        sim.missing_secrets.insert(MISTYPED.into());
         sim
     }
 

@@ -2,20 +2,47 @@
 
 mod fault_kind;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use standby_api::reasons::Phase;
-use standby_operator_core::model::{Action, phase_exits};
+use standby_operator_core::model::Action;
 
 pub use fault_kind::FaultKind;
 
-/// The phases that need a second cluster, which is not simulated.
-const SITE_PHASES: [Phase; 4] = [
-    Phase::Replica,
-    Phase::Demoting,
-    Phase::PromotingSite,
-    Phase::Superseded,
-];
+/// The transitions out of `phase` that a long run must reach, apart from those that a fault causes.
+/// `None` if the phase needs a second cluster, which is not simulated.
+fn required_exits(phase: Phase) -> Option<&'static [Phase]> {
+    #[allow(clippy::enum_glob_use, reason = "a table of phases")]
+    use Phase::*;
+
+    #[allow(clippy::match_same_arms, reason = "one row for each phase")]
+    Some(match phase {
+        ViewUnknown => &[AwaitingNodes, Adopting],
+        AwaitingNodes => &[FirstView, RecoveryBlocked],
+        FirstView | Recovering => &[Adopting],
+        RecoveryBlocked => &[Recovering],
+        Adopting => &[Establishing, Healthy, Alone, FailingOver],
+        Establishing => &[Adopting],
+        Healthy => &[ReplacingSynchronous],
+        Alone => &[Adopting],
+        ReplacingSynchronous => &[Adopting, Healthy],
+        DroppingPendingStandby => &[Adopting],
+        PreparingSwitchover => &[Adopting, DroppingPendingStandby, Healthy],
+        SwitchingOver => &[Adopting, PrimaryFenced, ReplacingSynchronous],
+        PrimaryFenced => &[SwitchingOver, FailingOver],
+        Suspected => &[Healthy, FailingOver],
+        Confirming => &[FailingOver, Recovering],
+        FailoverThrottled => &[FailingOver, Healthy],
+        FailingOver => &[Adopting],
+        Starting => &[FailingOver, FailoverBlocked],
+        FailoverBlocked => &[FailingOver],
+        AwaitingManualFailover => &[FailingOver, Healthy],
+        Hibernating => &[Hibernated, Starting],
+        Hibernated => &[Starting, AwaitingNodes],
+        Deleting => &[],
+        Replica | Demoting | PromotingSite | Superseded => return None,
+    })
+}
 
 /// The phases and phase transitions that were reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,17 +75,16 @@ impl Coverage {
         }
     }
 
-    /// Every phase and documented transition of a single cluster, with how often it was reached.
+    /// Every phase and required transition of a single cluster, with how often it was reached.
     pub fn table(&self) -> Vec<(String, u64)> {
         let mut rows = Vec::new();
-        for phase in Phase::ALL
-            .into_iter()
-            .filter(|phase| !SITE_PHASES.contains(phase))
-        {
+        for phase in Phase::ALL {
+            let Some(exits) = required_exits(phase) else {
+                continue;
+            };
             let count = self.phases.get(&phase).copied().unwrap_or(0);
             rows.push((phase.to_string(), count));
-            let exits: BTreeSet<Phase> = phase_exits(phase).iter().map(|(_, to)| *to).collect();
-            for to in exits {
+            for &to in exits {
                 let count = self.transitions.get(&(phase, to)).copied().unwrap_or(0);
                 rows.push((format!("{phase} -> {to}"), count));
             }

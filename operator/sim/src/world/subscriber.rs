@@ -1,10 +1,11 @@
 //! The connections of a node that never takes over to its sources (V12). Mirrors
 //! `node/src/feed/subscriber.rs`; the replication core decides which to dial, and when.
 
+use standby_api::reasons::SiteReason;
 use standby_core::Index;
 use standby_core::feed::{self, Failure, FailureKind, Reply, Source, State};
 use standby_core::replica::{Input, SessionId};
-use standby_operator_core::model::{FeedFailure, FeedState, Subscription};
+use standby_operator_core::model::{FeedState, Subscription};
 
 use super::{Event, NodeEvent, Packet, ProcRef, Process, World};
 use crate::disk::DiskJob;
@@ -53,9 +54,9 @@ impl<W: Workload> Process<W> {
             attached: current.attached,
             readable: self.applied().index > Index(0),
             failure: failure.map(|(_, failure)| match failure.kind {
-                FailureKind::Unreachable => FeedFailure::Unreachable,
-                FailureKind::Behind => FeedFailure::Behind,
-                FailureKind::Diverged => FeedFailure::Diverged,
+                FailureKind::Unreachable => SiteReason::SourceUnreachable,
+                FailureKind::Behind => SiteReason::SourceBehind,
+                FailureKind::Diverged => SiteReason::Diverged,
                 other => unreachable!("{other:?} needs TLS or a second cluster"),
             }),
             failure_message: failure

@@ -5,7 +5,6 @@ use standby_api::reasons::{EventReason, GroupReason};
 
 use super::GroupPlan;
 use crate::limits;
-use crate::model::Action;
 use crate::plan::planner::Planner;
 use crate::rules::groups::Member;
 use crate::rules::rollout::{self, Due};
@@ -69,15 +68,15 @@ impl Planner<'_> {
             let may_be_partitioned = is_silent && may_work;
             !is_held && !may_be_partitioned && group.blocker(name).is_none()
         };
-        if let Some((name, due)) = queue.iter().find(may_go) {
-            let replace = Action::replace_pod(name, due.pod, due.replacement(due.is_dead()));
+        if let Some((_, due)) = queue.iter().find(may_go) {
+            let replace = due.replace(due.is_dead());
             let refusals = &self.ctx.tracker.refusals;
             let refusal = replace
                 .checked_uid()
                 .and_then(|uid| refusals.group_check(uid));
             return match self.refused_check(refusal) {
                 Some(refused) if !refused.is_retry_due => {
-                    self.plan.defer(what, format!("waiting: {}", refused.why));
+                    self.defer_update(what, format!("waiting: {}", refused.why));
                 }
                 _ => self.plan.act(replace, due.why()),
             };
@@ -93,7 +92,7 @@ impl Planner<'_> {
                 format!("waiting for {}: {}", member.name, member.why)
             }
         };
-        self.plan.defer(what, why);
+        self.defer_update(what, why);
     }
 
     fn warn_if_group_rollout_stopped(&mut self, group: &GroupPlan, blocker: &Member) {

@@ -1,7 +1,5 @@
 //! The option type, and the commands and warnings that several options share.
 
-use std::fmt;
-
 use standby_api::names;
 use standby_core::Index;
 
@@ -48,12 +46,6 @@ impl ManualAction {
             Self::AcceptDataLoss => "acceptDataLoss",
             Self::AcceptRecovery => "acceptRecovery",
         }
-    }
-}
-
-impl fmt::Display for ManualAction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 

@@ -8,7 +8,7 @@ use super::backup::BackupsDone;
 use super::groups::{GroupsBatch, GroupsDone};
 use super::inputs::{CachedObjects, Inputs};
 use super::routes::{RouteBatch, RouteDone};
-use crate::backup::{ArchiverConfig, BackupPlan, TaskAction};
+use crate::backup::{ArchiverConfig, TaskAction};
 use crate::model::{BackupFacts, Event, MirrorConfig, Moment, PlannedAction};
 use crate::reconciler::Reconciler;
 use crate::reconciler::endpoint::address_families;
@@ -110,7 +110,7 @@ impl Reconciler {
         backup_facts
             .rejections
             .clone_from(&lanes.backups.rejections);
-        let (status, plan) = self.update_status_and_backups(round, &backup_facts, moment);
+        let (status, plan) = self.update_status(round, &backup_facts, moment);
         let lanes = &mut self.lanes;
         batches.extend(lanes.backups.start(plan.actions, now).map(Batch::Backups));
         Schedule {
@@ -155,26 +155,5 @@ impl Reconciler {
     #[must_use]
     pub fn may_apply(&self, round: &Round) -> bool {
         !self.is_paused(round) && round.plan.phase != Phase::Deleting
-    }
-
-    /// Like [`Self::update_status`], for a driver that runs the backup pods. Also returns what to do
-    /// about those.
-    pub fn update_status_and_backups(
-        &mut self,
-        round: &Round,
-        facts: &BackupFacts,
-        moment: Moment,
-    ) -> (StandbyClusterStatus, BackupPlan) {
-        if let Some(outage) = &mut self.tracker.outage
-            && facts.is_restoring(moment.wall)
-        {
-            outage.note_progress("the data is being restored".to_owned(), moment.now);
-        }
-        let (status, mut plan) = self.build_status(round, Some(facts), moment);
-        // Nothing is built from an invalid spec.
-        if self.spec.is_partial() {
-            plan.actions.clear();
-        }
-        (status, plan)
     }
 }

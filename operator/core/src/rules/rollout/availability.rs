@@ -45,10 +45,9 @@ impl<'a> Serving<'a> {
     /// Whether the node is a replica that does not work, and is not merely getting its new pod.
     pub(super) fn is_replica_down(self, name: &str) -> bool {
         let observation = self.observation;
-        let current = Some(&observation.cluster.desired_for(name).built_from);
         let is_starting = |pod: &PodFacts| {
             let age = pod.created_at.map(|at| observation.wall.duration_since(at));
-            pod.built_from.as_ref() == current
+            observation.cluster.is_current(name, pod)
                 && !pod.waits_on_error()
                 && age.is_none_or(|age| age.as_millis() < i128::from(limits::POD_FAILING_MS))
         };
@@ -193,8 +192,6 @@ fn waits_for_volume_host(facts: &NodeFacts) -> bool {
 
 /// Whether the pod `name` was created from an older spec.
 pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
-    let current = Some(&observation.cluster.desired_for(name).built_from);
-    observation
-        .pod(name)
-        .is_some_and(|pod| pod.built_from.as_ref() != current)
+    let pod = observation.pod(name);
+    pod.is_some_and(|pod| !observation.cluster.is_current(name, pod))
 }

@@ -7,7 +7,7 @@ use super::evacuation::Evacuation;
 use super::space;
 use super::trial::{self, Hold};
 use crate::limits;
-use crate::model::{NodeFacts, NodeReport, Observation, PodFacts, PvcFacts, Replacement};
+use crate::model::{Action, NodeFacts, NodeReport, Observation, PodFacts, PvcFacts};
 use crate::spec::last_healthy::Revision;
 
 /// Why a pod must be replaced, most urgent first.
@@ -60,18 +60,14 @@ impl Due<'_> {
         }
     }
 
-    /// Describes the pod that replaces this one. Unless this one `is_broken`, it is deleted only
-    /// after a dry run of its replacement.
-    pub(crate) fn replacement(&self, is_broken: bool) -> Replacement {
-        Replacement {
-            revision: self.revision,
-            dry_run: !is_broken,
-        }
+    /// Why a pod whose role alone moves is not replaced.
+    pub(crate) fn why_kept(&self) -> String {
+        format!("{}, and its pod stays until it is evicted", self.why())
     }
 
-    /// Describes the replacement of a pod that is known to be broken.
-    pub(crate) fn replacement_of_broken_pod(&self) -> Replacement {
-        self.replacement(true)
+    /// Replaces the pod. Unless it `is_broken`, it is deleted only after a dry run of its replacement.
+    pub(crate) fn replace(&self, is_broken: bool) -> Action {
+        Action::replace_pod(self.name, self.pod, self.revision, !is_broken)
     }
 
     /// Whether the replacement waits for a maintenance window. By requesting a restart or draining

@@ -1,48 +1,26 @@
 //! Compares a node's quotas and memory limit with those of the current spec.
 
-use standby_api::reasons::ConditionReason;
+use standby_api::reasons::ConditionReason as Reason;
 
 use super::availability::is_outdated;
-use crate::model::{Limits, NodeReport, Observation};
+use crate::model::{Aspect, Limits, NodeReport, Observation, Problem};
 use crate::spec::interface::default_quota;
 
-/// A limit of the current spec that the data does not fit.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LowLimit {
-    pub reason: ConditionReason,
-    /// The problem and its remedy.
-    pub message: String,
-}
-
-impl LowLimit {
-    pub(super) fn memory(problem: &str) -> Self {
-        Self::new(
-            ConditionReason::MemoryFull,
-            "resources.limits.memory",
-            problem,
-        )
-    }
-
-    pub(super) fn quota(problem: &str) -> Self {
-        Self::new(ConditionReason::QuotaReached, "etcd.quota", problem)
-    }
-
-    fn new(reason: ConditionReason, field: &str, problem: &str) -> Self {
-        let message = format!("{problem}: raise {field}, or delete unneeded keys, then compact");
-        Self { reason, message }
-    }
+/// The problem of a spec whose memory limit (`MemoryFull`) or quota the data does not fit.
+pub(super) fn low_limit(reason: Reason, shortage: &str) -> Problem {
+    let field = match reason {
+        Reason::MemoryFull => "resources.limits.memory",
+        _ => "etcd.quota",
+    };
+    let message = format!("{shortage}: raise {field}, or delete unneeded keys, then compact");
+    Aspect::Stall.problem(reason, message)
 }
 
 /// The limits of the spec that the pod `name` was built from, if that is an earlier one that is known.
 fn old_limits<'a>(observation: &'a Observation, name: &str) -> Option<&'a Limits> {
-    let built_from = observation
-        .any_node(name)?
-        .pod
-        .as_ref()?
-        .built_from
-        .as_ref()?;
+    let pod = observation.any_node(name)?.pod.as_ref()?;
     let desired = observation.cluster.desired_for(name);
-    desired.earlier_limits.get(built_from)
+    desired.earlier_limits.get(pod.built_from.as_ref()?)
 }
 
 /// Whether the pod `name` has a spec that is neither current nor recorded, such as one that the user
@@ -127,7 +105,7 @@ pub(crate) fn writes_await_update(observation: &Observation) -> bool {
 }
 
 /// The limit that the current spec would lower to less than the node needs, if there is one.
-pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<LowLimit> {
+pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<Problem> {
     let report = observation.any_node(name)?.live()?;
     let storage = &report.storage;
     let limits = &observation.cluster.desired_for(name).limits;
@@ -135,11 +113,12 @@ pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<LowLi
         && storage.memory_limit_bytes.is_none_or(|old| new < old)
         && new < storage.memory_needed_bytes
     {
-        return Some(LowLimit::memory(&format!(
+        let shortage = format!(
             "the keys need a memory limit of at least {} MiB, and the new spec has {} MiB",
             storage.memory_needed_bytes >> 20,
             new >> 20
-        )));
+        );
+        return Some(low_limit(Reason::MemoryFull, &shortage));
     }
     // The files may hold compacted data, which the quota ignores. A trial is exact, so it decides
     // unless it would run on the primary.
@@ -147,10 +126,11 @@ pub(super) fn too_low_for(observation: &Observation, name: &str) -> Option<LowLi
     let new = quota(limits, report);
     let is_only_node = observation.cluster.wanted == [name] && observation.view_needs(name);
     (is_only_node && new < old && new <= storage.data_bytes).then(|| {
-        LowLimit::quota(&format!(
+        let shortage = format!(
             "the database takes {} MiB, and the new spec has a quota of {} MiB",
             storage.data_bytes >> 20,
             new >> 20
-        ))
+        );
+        low_limit(Reason::QuotaReached, &shortage)
     })
 }

@@ -40,8 +40,6 @@ pub enum RolloutStep {
     Demote {
         /// The node name.
         node: String,
-        /// The node is the synchronous standby. Otherwise it is the primary.
-        synchronous: bool,
         /// The number of pods left to replace, including this one.
         left: usize,
         /// Why the pod is being replaced.
@@ -50,17 +48,6 @@ pub enum RolloutStep {
 }
 
 impl RolloutStep {
-    /// The number of pods left to replace.
-    #[must_use]
-    pub fn left(&self) -> usize {
-        match self {
-            Self::Done => 0,
-            Self::Waiting { left, .. } | Self::Replace { left, .. } | Self::Demote { left, .. } => {
-                *left
-            }
-        }
-    }
-
     /// Whether the step changes the cluster now.
     pub(crate) fn is_disruptive(&self) -> bool {
         matches!(self, Self::Replace { .. } | Self::Demote { .. })
@@ -74,15 +61,7 @@ impl RolloutStep {
         Self::Waiting { left, on, why }
     }
 
-    fn replace(due: &Due<'_>, left: usize) -> Self {
-        Self::replacement(due, false, left)
-    }
-
-    fn replace_dead(due: &Due<'_>, left: usize) -> Self {
-        Self::replacement(due, true, left)
-    }
-
-    fn replacement(due: &Due<'_>, dead: bool, left: usize) -> Self {
+    fn replace(due: &Due<'_>, dead: bool, left: usize) -> Self {
         Self::Replace {
             node: due.name.to_owned(),
             dead,
@@ -91,10 +70,9 @@ impl RolloutStep {
         }
     }
 
-    fn demote(due: &Due<'_>, view: &View, left: usize) -> Self {
+    fn demote(due: &Due<'_>, left: usize) -> Self {
         Self::Demote {
             node: due.name.to_owned(),
-            synchronous: view.primary.name != due.name,
             left,
             why: due.why(),
         }
@@ -119,7 +97,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
         .filter(|due| !due.role_only || due.update_blocked)
         .count();
     if let Some(due) = queue.iter().find(|due| due.is_dead()) {
-        return RolloutStep::replace_dead(due, left);
+        return RolloutStep::replace(due, true, left);
     }
     // A follower may not know that it is full, so a full primary or standby makes the whole update
     // urgent. A full replica does not, or it would be left out once it has fallen behind.
@@ -156,9 +134,7 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
     if let Some(hold) = hold.filter(|_| queue.is_empty()) {
         let on = match &hold {
             Hold::Trial { node, .. } => Some(node.as_str()),
-            Hold::RolledBack(_) | Hold::ClusterFirst | Hold::TooLow(_) | Hold::WorkingPodFirst => {
-                None
-            }
+            _ => None,
         };
         return RolloutStep::waiting(left, on, hold.why());
     }
@@ -171,16 +147,14 @@ pub(crate) fn next_step(observation: &Observation) -> RolloutStep {
         let is_requested = |due: &&Due<'_>| due.name == name && due.cause == Cause::Requested;
         return match queue.iter().find(is_requested) {
             Some(due) if serving.view.primary.name != name && unstable.next().is_none() => {
-                RolloutStep::replace_dead(due, left)
+                RolloutStep::replace(due, true, left)
             }
             _ => RolloutStep::waiting(left, Some(name), format!("{name}: {why}")),
         };
     }
     choose_by_role(observation, serving.view, &nodes, &queue, left).unwrap_or_else(|| {
         let why = match queue.iter().find(|due| due.update_blocked) {
-            Some(due) if queue.iter().all(|due| due.role_only) => {
-                format!("{}, and its pod stays until it is evicted", due.why())
-            }
+            Some(due) if queue.iter().all(|due| due.role_only) => due.why_kept(),
             _ => "no other node can take over".into(),
         };
         RolloutStep::waiting(left, None, why)
@@ -199,7 +173,7 @@ fn choose_by_role(
         .iter()
         .find(|due| !due.role_only && !view.needs(due.name))
     {
-        return Some(RolloutStep::replace(replica, left));
+        return Some(RolloutStep::replace(replica, false, left));
     }
     let spares: Vec<&str> = nodes
         .iter()
@@ -209,10 +183,10 @@ fn choose_by_role(
     for standby in queue.iter().filter(|due| observation.is_standby(due.name)) {
         let has_updated_spare = spares.iter().any(|name| !is_due(observation, name));
         if has_updated_spare || (!standby.role_only && !spares.is_empty()) {
-            return Some(RolloutStep::demote(standby, view, left));
+            return Some(RolloutStep::demote(standby, left));
         }
         if !standby.role_only {
-            return Some(RolloutStep::replace(standby, left));
+            return Some(RolloutStep::replace(standby, false, left));
         }
     }
     let primary = queue.iter().find(|due| view.primary.name == due.name)?;
@@ -227,13 +201,13 @@ fn choose_by_role(
         && !has_full_disk(primary.name)
         && others.all(has_full_disk);
     if nodes.len() == 1 || is_on_its_own {
-        return (!primary.role_only).then(|| RolloutStep::replace(primary, left));
+        return (!primary.role_only).then(|| RolloutStep::replace(primary, false, left));
     }
     let has_successor = view
         .synchronous
         .iter()
         .any(|node| !primary.role_only || !is_due(observation, &node.name));
-    has_successor.then(|| RolloutStep::demote(primary, view, left))
+    has_successor.then(|| RolloutStep::demote(primary, left))
 }
 
 /// Why the rollout needs the node `name` to leave its role now, if it does.

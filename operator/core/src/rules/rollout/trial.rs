@@ -33,11 +33,15 @@
 //! This module decides which nodes are healthy and which pods are held. The planner acts on that
 //! (`plan/trials.rs`) and gives its verdicts, which step the state machine in `reconciler/trial.rs`.
 
+use standby_api::reasons::ConditionReason as Reason;
+
 use super::availability::{Serving, is_not_running};
-use super::space::{self, LowLimit};
+use super::space;
 use crate::health::connectivity::is_resyncing;
 use crate::health::writes;
-use crate::model::{ClusterFacts, DesiredResources, GroupName, NodeFacts, NodeReport, Observation};
+use crate::model::{
+    ClusterFacts, DesiredResources, GroupName, NodeFacts, NodeReport, Observation, Problem,
+};
 
 /// Why a pod does not get the current spec yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +59,7 @@ pub(crate) enum Hold {
     /// The node is in a replica group, which waits until the cluster's own trial has passed.
     ClusterFirst,
     /// The current spec lowers a limit below what the node needs, so a trial would fail.
-    TooLow(LowLimit),
+    TooLow(Problem),
     /// Writes wait for the update, which a trial on this broken replica would only hold up.
     WorkingPodFirst,
 }
@@ -106,9 +110,8 @@ impl Hold {
 
 /// Whether the node has a pod of the current spec.
 pub(crate) fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
-    let current = Some(&observation.cluster.desired_for(name).built_from);
     let pod = facts.pod.as_ref();
-    pod.is_some_and(|pod| pod.built_from.as_ref() == current)
+    pod.is_some_and(|pod| observation.cluster.is_current(name, pod))
 }
 
 /// Checks that a node works, and would take writes as the primary.
@@ -171,7 +174,7 @@ pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &Node
 }
 
 /// The limit of the current spec that stops the rolling update, if one does.
-pub(crate) fn low_limit(observation: &Observation) -> Option<LowLimit> {
+pub(crate) fn low_limit(observation: &Observation) -> Option<Problem> {
     observation.all_nodes().find_map(|(name, facts)| {
         if !has_current_spec(observation, name, facts) {
             return space::too_low_for(observation, name);
@@ -180,8 +183,8 @@ pub(crate) fn low_limit(observation: &Observation) -> Option<LowLimit> {
         let shortage = report.shortage()?;
         let stops_update = !facts.never_promoted && is_under_trial(observation, name, facts);
         stops_update.then(|| match report.memory_full {
-            Some(_) => LowLimit::memory(&shortage),
-            None => LowLimit::quota(&shortage),
+            Some(_) => space::low_limit(Reason::MemoryFull, &shortage),
+            None => space::low_limit(Reason::QuotaReached, &shortage),
         })
     })
 }

@@ -15,9 +15,7 @@ use crate::spec::policy::MayMove;
 pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
     let cluster = &observation.cluster;
     let lacks_class = |name: &&str| {
-        let pvc = observation
-            .any_node(name)
-            .and_then(|facts| facts.pvc.as_ref());
+        let pvc = observation.pvc(name);
         let class = cluster.desired_for(name).storage_class.as_deref();
         pvc.is_some_and(|pvc| pvc.lacks_class(class))
     };

@@ -1,10 +1,10 @@
 //! When the pods and volumes of a group are created, replaced and deleted.
 
 use standby_api::names;
-use standby_api::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason, SiteReason};
 use standby_core::Micros;
 use standby_operator_core::model::{
-    Container, FeedFailure, GroupFacts, GroupName, HostFacts, Observation, Stream,
+    Container, GroupFacts, GroupName, HostFacts, Observation, Stream,
 };
 use standby_operator_core::plan::Outcome;
 use standby_operator_core::spec::policy::Window;
@@ -141,7 +141,7 @@ fn no_volume_of_a_group_is_deleted_while_the_primary_is_down() {
 fn diverged_member_keeps_its_volume_until_its_pvc_is_deleted() {
     let mut observation = observed_with_group();
     for n in 1..=3 {
-        observation.member_feed(n).failure = Some(FeedFailure::Diverged);
+        observation.member_feed(n).failure = Some(SiteReason::Diverged);
         observation.member_report(n).refusal = "diverged".into();
     }
     let plan = steady_plan(&observation);

@@ -1,10 +1,10 @@
 //! Which members are in the group's Service, and what the status says about their lag.
 
 use standby_api::names;
-use standby_api::reasons::{EventReason, GroupReason};
+use standby_api::reasons::{EventReason, GroupReason, SiteReason};
 use standby_core::detect::Loss;
 use standby_core::{Index, Micros};
-use standby_operator_core::model::{FeedFailure, FeedState, HostFacts, Observation, Stream};
+use standby_operator_core::model::{FeedState, HostFacts, Observation, Stream};
 use standby_operator_core::status::differs;
 
 use super::{Operator, changes, serving};
@@ -112,7 +112,7 @@ fn member_that_is_dead_empty_or_unfit_leaves_at_once() {
         },
         |observation| observation.member_pod(2).deleting_since = Some(Micros(0)),
         |observation| observation.member_feed(2).readable = false,
-        |observation| observation.member_feed(2).failure = Some(FeedFailure::Diverged),
+        |observation| observation.member_feed(2).failure = Some(SiteReason::Diverged),
         |observation| observation.member_feed(2).lag = Micros::from_millis(31_000),
         |observation| observation.annotate(names::ANNOTATION_FENCE, "db-eu-2"),
     ];
@@ -142,7 +142,7 @@ fn group_that_reports_but_reaches_no_source_keeps_serving_and_its_lag_survives_r
         let feed = observation.member_feed(n);
         (feed.state, feed.attached) = (FeedState::Connecting, false);
         (feed.lag, feed.lag_unknown) = (Micros(0), true);
-        feed.failure = Some(FeedFailure::Unreachable);
+        feed.failure = Some(SiteReason::SourceUnreachable);
     }
     commit(&mut observation, 512);
     let plan = operator.pass(&mut observation, 100);

@@ -107,7 +107,9 @@ async fn a_foreign_service_gets_no_slice_and_holds_back_no_other() {
     ];
     assert_eq!(names_in(&store), expected);
     let moment = actor.context.clock.moment();
-    let conditions = actor.reconciler.update_status(&round, moment).conditions;
+    let facts = standby_operator_core::model::BackupFacts::default();
+    let (status, _) = actor.reconciler.update_status(&round, &facts, moment);
+    let conditions = status.conditions;
     let refused = conditions
         .iter()
         .find(|condition| condition.type_ == "ServiceRefused");
