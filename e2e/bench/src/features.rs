@@ -77,12 +77,12 @@ impl Context<'_> {
 
     /// Records one of a row's four measurements. `work` describes the large size in a few words. A
     /// row without a rival records only [`Side::Ours`].
-    fn record(&self, name: &str, work: &str, side: Side, size: Size, cpu: Result<Duration>) {
-        let cpu = cpu.map_err(|error| format!("{error} ({side:?}, {size:?})"));
+    fn record(&self, name: &str, work: &str, side: Side, scale: Size, cpu: Result<Duration>) {
+        let cpu = cpu.map_err(|error| format!("{error} ({side:?}, {scale:?})"));
         if let Err(error) = &cpu {
             self.progress.println(&format!("{name} failed: {error}"));
         }
-        self.table.borrow_mut().record(name, work, side, size, cpu);
+        self.table.borrow_mut().record(name, work, side, scale, cpu);
     }
 }
 
@@ -91,7 +91,9 @@ pub async fn run(options: &Options, json: Option<&Path>) -> Result<()> {
     let progress = Progress::new();
     let node = node_binary(options.node.as_deref(), &progress).await?;
     let parent = cache_directory();
-    let directory = tempfile::Builder::new().prefix("bench-").tempdir_in(&parent);
+    let directory = tempfile::Builder::new()
+        .prefix("bench-")
+        .tempdir_in(&parent);
     let directory = directory.map_err(Error::file("create a directory in", parent))?;
     let context = Context {
         options,

@@ -77,7 +77,7 @@ enum Part {
     Start,
     /// The write gap after SIGKILL of the primary or leader. Needs three nodes.
     Failover,
-    /// Replace a node with an empty one, without load and with an empty page cache. Needs three nodes.
+    /// Replace a node with an empty one, with an empty page cache and hardly any writes. Needs three nodes.
     Resync,
     /// Stop each node for --seconds under the Kubernetes mix. Only for `standby`.
     RollingUpdate,

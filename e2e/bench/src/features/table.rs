@@ -43,13 +43,13 @@ impl Table {
         name: &str,
         work: &str,
         side: Side,
-        size: Size,
+        scale: Size,
         cpu: Result<Duration, String>,
     ) {
         let row = self.0.entry(name.to_owned()).or_default();
         work.clone_into(&mut row.work);
         match cpu {
-            Ok(cpu) => row.ms[side as usize][size as usize] = Some(cpu.as_secs_f64() * 1e3),
+            Ok(cpu) => row.ms[side as usize][scale as usize] = Some(cpu.as_secs_f64() * 1e3),
             Err(error) => row.error = row.error.take().or(Some(error)),
         }
     }

@@ -20,6 +20,8 @@ use crate::percentile;
 const PROBE_KEY: &str = "/registry/probe";
 /// A new put starts this often during a failover, because one that went to the dead primary may hang.
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// The pause between the puts during a resync.
+const TRICKLE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long all three nodes run before each failover.
 const UNDISTURBED: Duration = Duration::from_secs(3);
 /// The longest write gap, which also bounds the puts in flight.
@@ -34,12 +36,7 @@ impl Bench<'_> {
         if self.wants(Part::Failover) {
             self.measure(Part::Failover, self.failovers(store)).await?;
         }
-        if self.wants(Part::Resync)
-            && let Err(error) = self.resync(store).await
-        {
-            // A new member of etcd can stall after its snapshot, and the later parts need all three.
-            self.progress.println(&format!("repeating: {error:#}"));
-            self.record(Part::Resync, figures([("repeated", 1.0)]));
+        if self.wants(Part::Resync) {
             self.resync(store).await?;
         }
         Ok(())
@@ -47,11 +44,22 @@ impl Bench<'_> {
 
     async fn resync(&self, store: &mut impl Replicated) -> Result<()> {
         let at = store.spare().await?;
-        let wanted = revision(&mut store.primary_client().await?).await?;
+        let mut client = store.primary_client().await?;
+        let wanted = revision(&mut client).await?;
         store.discard(at).await?;
         evict(self.directory.path())?;
-        self.measure(Part::Resync, self.start_node(store, at, wanted))
-            .await?;
+        // A member of etcd that has applied a snapshot does not become ready before it applies another entry.
+        let trickle = async {
+            loop {
+                sleep(TRICKLE_INTERVAL).await;
+                // A put that fails is made up for by the next.
+                let _ = client.put(PROBE_KEY, "", None).await;
+            }
+        };
+        tokio::select! {
+            outcome = self.measure(Part::Resync, self.start_node(store, at, wanted)) => outcome?,
+            () = trickle => {}
+        }
         self.expect_objects(&store.node(at)).await
     }
 

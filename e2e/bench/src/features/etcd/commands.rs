@@ -177,7 +177,7 @@ pub(super) async fn verbs(site: &Site<'_>) -> Result<()> {
     let run = site.run;
     run.row("scrub", "30,000 keys", async || scrub(site).await)
         .await;
-    let measure = async || mirror(run, directory.path()).await;
+    let measure = async || Box::pin(mirror(run, directory.path())).await;
     run.row("mirror", "1,000 puts", measure).await;
     Ok(())
 }
@@ -287,7 +287,7 @@ async fn mirror(run: Run<'_>, directory: &Path) -> Result<Duration> {
     };
     if run.side == Side::Rival {
         let target = etcd.start().await?;
-        return cpu::of_work(&[target.pid()], async {
+        let work = Box::pin(async {
             let line = [
                 "etcdctl",
                 "--endpoints",
@@ -299,8 +299,8 @@ async fn mirror(run: Run<'_>, directory: &Path) -> Result<Duration> {
             let mut mirror = run.spawn(&line, &directory.join("mirror.log"))?;
             follow(target.client().await?).await?;
             Ok(mirror.kill().await?)
-        })
-        .await;
+        });
+        return cpu::of_work(&[target.pid()], work).await;
     }
     let data = directory.join("mirrored");
     let flags = [format!("--etcd-endpoints={}", source.url)];
@@ -323,11 +323,11 @@ async fn mirror(run: Run<'_>, directory: &Path) -> Result<Duration> {
     };
     let cluster = LoopbackCluster::start_with(context.node, spec).await;
     let cluster = cluster.map_err(failed("start a cluster"))?;
-    cpu::of_work(&[cluster.node(0).pid().unwrap_or_default()], async {
+    let work = Box::pin(async {
         let mirror = cluster.start_mirror(&flags).await;
         let mut mirror = mirror.map_err(failed("start the mirror"))?;
         follow(cluster.client(0).await).await?;
         mirror.kill().await.map_err(failed("stop the mirror"))
-    })
-    .await
+    });
+    cpu::of_work(&[cluster.node(0).pid().unwrap_or_default()], work).await
 }

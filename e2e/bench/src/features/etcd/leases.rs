@@ -41,8 +41,8 @@ async fn many_leases(site: &Site<'_>) -> Result<()> {
     };
     site.step("grant", work, async || each(leases, grant).await)
         .await?;
-    let leased = |at| put("/one/", at, Some(PutOptions::new().with_lease(id(at))));
-    fill(&site.client, 0..leases, 100, leased).await?;
+    let attached = |at| put("/one/", at, Some(PutOptions::new().with_lease(id(at))));
+    fill(&site.client, 0..leases, 100, attached).await?;
 
     let ask = async |at| Ok(client().time_to_live(id(at), None).await?.ttl() > 0);
     site.read("time-to-live", work, async || each(leases, ask).await)

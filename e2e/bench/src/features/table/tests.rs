@@ -11,9 +11,9 @@ fn rows_are_ordered_by_how_far_they_miss_the_rival_or_the_growth_limit() {
         ("fails", &[[1, 1]]),
     ];
     for (name, sides) in seconds {
-        for (side, sizes) in Side::BOTH.into_iter().zip(sides) {
-            for (size, seconds) in Size::BOTH.into_iter().zip(sizes) {
-                table.record(name, "", side, size, Ok(Duration::from_secs(*seconds)));
+        for (side, times) in Side::BOTH.into_iter().zip(sides) {
+            for (scale, seconds) in Size::BOTH.into_iter().zip(times) {
+                table.record(name, "", side, scale, Ok(Duration::from_secs(*seconds)));
             }
         }
     }
