@@ -11,7 +11,7 @@ use bytes::Bytes;
 use standby_zeo_protocol::{Oid, Tid};
 
 pub use blob::Blob;
-pub use transactions::{Records, Transaction};
+pub use transactions::{Records, Scan, Scanned, Transaction};
 
 use crate::command::StageId;
 use crate::error::Result;
@@ -238,7 +238,7 @@ impl Reader {
     }
 
     /// Reads a revision's record; `None` if a pack has just removed it.
-    fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
+    pub(crate) fn read(&self, oid: Oid, revision: Revision) -> Result<Option<Record>> {
         let read = self.shared().read_record(oid, revision);
         Ok(self.shared().checked(read)?.map(|framed| framed.value))
     }
