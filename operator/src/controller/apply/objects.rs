@@ -7,15 +7,16 @@ use std::fmt::Debug;
 
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::api::{Api, DeleteParams, PostParams, Preconditions};
+use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
 use kube::{Resource, ResourceExt};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use standby_api::names;
 use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::StepError;
+use super::{StepError, inherit};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
 use crate::k8s::find::Find as _;
@@ -49,29 +50,69 @@ pub(super) async fn create<K: Object>(
     node: &str,
     object: &K,
 ) -> Result<(), StepError> {
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = PostParams {
-        field_manager: Some(MANAGER.into()),
-        ..PostParams::default()
-    };
-    let what = format!("create {} {node}", K::kind(&()));
-    match call_api(BACKGROUND, what, api.create(&params, object)).await {
-        Err(error) if error.is_conflict() && Mutant::ExistingObjectReplaced.is_on() => {
-            Box::pin(delete_own::<K>(context, cluster, node)).await?;
-        }
-        Err(error) if error.is_conflict() => {}
-        other => return Ok(other.map(|_| ())?),
+    if post(context, cluster, object, false).await? {
+        return Ok(());
     }
-    let what = format!("read {} {node}", K::kind(&()));
-    let existing = call_api(BACKGROUND, what, api.find_metadata(node)).await?;
+    if Mutant::ExistingObjectReplaced.is_on() {
+        Box::pin(delete_own::<K>(context, cluster, node)).await?;
+    }
+    let existing = read_metadata::<K>(context, cluster, node, BACKGROUND).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
-    let ours = existing
-        .is_none_or(|existing| existing.labels().get(names::LABEL_CLUSTER) == Some(&cluster.name));
+    let ours = existing.is_none_or(|existing| {
+        existing
+            .labels
+            .unwrap_or_default()
+            .get(names::LABEL_CLUSTER)
+            == Some(&cluster.name)
+    });
     ours.then_some(()).ok_or_else(|| StepError::NameTaken {
         kind: K::kind(&()).into_owned(),
         node: node.to_owned(),
         cluster: cluster.name.clone(),
     })
+}
+
+/// Checks that the API server would accept `object`. Its predecessor may still have the name, which is
+/// checked last.
+pub(super) async fn dry_run<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    object: &K,
+) -> Result<(), StepError> {
+    post(context, cluster, object, true).await.map(drop)
+}
+
+/// Returns `false` if the name is taken.
+async fn post<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    object: &K,
+    dry_run: bool,
+) -> Result<bool, StepError> {
+    let api: &Api<K> = &Api::namespaced(context.client.clone(), &cluster.namespace);
+    let params = &PostParams {
+        dry_run,
+        field_manager: Some(MANAGER.into()),
+    };
+    let mode = if dry_run { " as a dry run" } else { "" };
+    let create = |object: K| async move {
+        let what = format!("create {} {}{mode}", K::kind(&()), object.name_any());
+        match call_api(BACKGROUND, what, api.create(params, &object)).await {
+            Err(error) if error.is_conflict() => Ok(false),
+            created => Ok(created.map(|_| true)?),
+        }
+    };
+    inherit::write(cluster, object, create).await
+}
+
+pub(super) async fn read<K: Object>(
+    context: &Context,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<K>, ApiError> {
+    let api: Api<K> = Api::namespaced(context.client.clone(), namespace);
+    let what = format!("read {} {name}", K::kind(&()));
+    call_api(BACKGROUND, what, api.find(name)).await
 }
 
 pub(super) async fn read_metadata<K: Object>(
@@ -115,11 +156,12 @@ pub async fn apply_own<K: Object>(
     object: &K,
 ) -> Result<(), StepError> {
     let found = read_metadata::<K>(context, cluster, &object.name_any(), BACKGROUND).await?;
-    let applied = apply_over(context, cluster, object.clone(), found.as_ref(), BACKGROUND);
+    let object = inherit::added(cluster, object);
+    let applied = apply_over(context, cluster, object, found.as_ref(), BACKGROUND);
     applied.await.map(drop)
 }
 
-/// Like [`apply_own`], if the caller has just read the object as `found`. Returns it as stored.
+/// Applies `object` as it is, if the caller has just read it as `found`. Returns it as stored.
 pub(super) async fn apply_over<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -147,17 +189,40 @@ pub(super) async fn delete_own<K: Object>(
         return Ok(());
     };
     let uid = own.uid.unwrap_or_default();
+    delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await
+}
+
+/// Deletes the object with this `uid`, unless it is gone.
+pub(super) async fn delete<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    uid: &str,
+    mut params: DeleteParams,
+) -> Result<(), ApiError> {
+    params.preconditions.get_or_insert_default().uid = Some(uid.to_owned());
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let params = DeleteParams::default().preconditions(exactly(&uid));
     let what = format!("delete {} {name}", K::kind(&()));
     ignore_gone(call_api(BACKGROUND, what, api.delete(name, &params)).await)
 }
 
-pub(super) fn exactly(uid: &str) -> Preconditions {
-    Preconditions {
-        uid: Some(uid.to_owned()),
-        resource_version: None,
-    }
+/// Sends a merge patch, unless the object is gone or fails a condition in the patch. Unlike an apply,
+/// it cannot recreate a deleted object. `verb` describes it in errors.
+pub(super) async fn merge<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    verb: &str,
+    name: &str,
+    patch: Value,
+) -> Result<(), ApiError> {
+    let params = PatchParams {
+        field_manager: Some(MANAGER.into()),
+        ..PatchParams::default()
+    };
+    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
+    let (kind, patch) = (K::kind(&()), Patch::Merge(patch));
+    let call = api.patch_metadata(name, &params, &patch);
+    ignore_gone(call_api(BACKGROUND, format!("{verb} {kind} {name}"), call).await)
 }
 
 /// Treats a missing or replaced object as success.
