@@ -3,6 +3,7 @@
 
 mod access;
 mod change;
+mod declared;
 mod jwt;
 mod options;
 mod password;

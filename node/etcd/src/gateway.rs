@@ -29,7 +29,8 @@ use crate::error::EtcdError;
 use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
 use crate::listing::ListingBody;
 use crate::server::messages::{Item, Messages};
-use crate::server::{Dialed, Handler, MessageLimits};
+use crate::server::{Dialed, Handler, MessageLimits, Peer};
+use crate::services::guard::Guard;
 
 use documents::Documents;
 use reply::Reply;
@@ -41,15 +42,17 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 /// Serves the paths under `/v3/` and `/v3beta/`.
 pub(crate) struct Gateway {
     routes: Routes,
+    guard: Arc<Guard>,
     limits: MessageLimits,
     /// Limits the calls of all clients together, because etcd's gateway is one gRPC connection.
     calls: Option<Arc<Semaphore>>,
 }
 
 impl Gateway {
-    pub(crate) fn new(limits: MessageLimits, calls_max: Option<u32>) -> Self {
+    pub(crate) fn new(guard: Arc<Guard>, limits: MessageLimits, calls_max: Option<u32>) -> Self {
         Self {
             routes: Routes::new(),
+            guard,
             limits,
             calls: calls_max.map(|max| Arc::new(Semaphore::new(max as usize))),
         }
@@ -96,7 +99,15 @@ impl Gateway {
         } else {
             Body::new(Full::new(single_request(documents, route).await?))
         };
-        let Ok(mut response) = services.call(grpc_request(&parts, route, body)).await;
+        let mut request = grpc_request(&parts, route, body);
+        // Browsers send this header with every POST.
+        let is_browser = parts.headers.contains_key(header::ORIGIN);
+        if let Some(peer) = parts.extensions.get::<Peer>()
+            && self.guard.counts_in_gateway(peer, is_browser)
+        {
+            request.extensions_mut().insert(peer.clone());
+        }
+        let Ok(mut response) = services.call(request).await;
         let listed = response.extensions_mut().remove::<ListingBody>();
         let mut responses = Responses::new(response, invalid_request, permit);
         if route.streams_responses {
@@ -161,8 +172,7 @@ fn request_stream(documents: Documents, route: Arc<Route>, invalid: Arc<OnceLock
     })))
 }
 
-/// As in etcd, the client's certificate names no user here: a browser that holds one can be made to
-/// send requests by any site.
+/// The call for a request, without the identity in the client's certificate.
 fn grpc_request(parts: &Parts, route: &Route, body: Body) -> Request<Body> {
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;

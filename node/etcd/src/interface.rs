@@ -156,6 +156,7 @@ impl Interface for Etcd {
         };
         let mut auth = self.options.auth.clone();
         auth.site_secrets = host.site_secrets();
+        auth.declared_users = host.declared_users();
         let node = Node::with_auth(node_parts, self.options.request_limits(), &auth);
         node.check_root_password_file()?;
         self.node.get_or_init(|| node.clone());

@@ -23,6 +23,7 @@ use crate::machine::{MachineError, StateMachine};
 use crate::port::{ListenAddress, Port, Stream};
 use crate::site_secrets::SiteSecrets;
 use crate::tls::Trust;
+use crate::users::DeclaredUsers;
 use crate::writer::OrderedReplication;
 
 /// Why a server cannot start or continue. The process exits with it.
@@ -270,6 +271,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// The secrets that only this site's nodes know.
     fn site_secrets(&self) -> SiteSecrets;
+
+    /// The users that the operator declares.
+    fn declared_users(&self) -> DeclaredUsers;
 
     /// Connects to another node's client port, with TLS if that node uses it.
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a>;

@@ -17,6 +17,7 @@ pub mod request_log;
 mod site_secrets;
 pub mod tls;
 pub mod units;
+mod users;
 mod writer;
 
 pub use bypasses::{Bypasses, KnownRelay, StarvedRelay};
@@ -42,4 +43,5 @@ pub use replication::{
 };
 pub use site_secrets::SiteSecrets;
 pub use standby_slots::{LogLimit, Slot, Slots, accept, probe_port, rate_limited};
+pub use users::{DeclaredUsers, User, UserList, UsersStatus};
 pub use writer::{OrderedReplication, ReserveUse, Writer};

@@ -8,7 +8,7 @@ use standby_core::compat;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
-use standby_interface::ZeoStatus;
+use standby_interface::{UsersStatus, ZeoStatus};
 use standby_store::log::LogReader;
 
 use super::Session;
@@ -103,6 +103,7 @@ impl Session {
             level: self.shared.level(),
             archive: None,
             mirror: None,
+            users: Some(users_report(self.shared.control.users.status())),
             mirroring: (self.mirror.is_mirroring)(),
             scrub: Some(self.shared.scrub.report.lock().clone()),
             quota_used_percent: self
@@ -127,6 +128,13 @@ impl Session {
             forwards: self.shared.interface.forwards.load(Ordering::Relaxed)
                 && self.shared.is_readable(),
         }
+    }
+}
+
+fn users_report(status: UsersStatus) -> v1::UsersReport {
+    v1::UsersReport {
+        applied: status.applied,
+        failure: status.failure.unwrap_or_default(),
     }
 }
 

@@ -8,7 +8,7 @@ use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, feed};
-use standby_interface::Bypasses;
+use standby_interface::{Bypasses, User, UserList};
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -135,7 +135,7 @@ impl Session {
 
     async fn execute(&self, order: v1::Order) -> Result<Option<Refusal>, ConvertError> {
         match order.order {
-            Some(v1::order::Order::PushView(push)) => {
+            Some(v1::order::Order::PushView(mut push)) => {
                 let raised = self.raise_level(push.level);
                 let taken = raised.and(self.configure_feed(&push));
                 let taken = taken.and(self.configure_scrub(&push));
@@ -148,6 +148,7 @@ impl Session {
                 self.bypasses.set_relays_with_fallback(relays.collect());
                 self.bypasses
                     .set_followers_replace_relays(push.followers_replace_relays);
+                self.shared.control.users.set(take_users(&mut push));
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
                 return Ok(taken.err());
@@ -240,6 +241,21 @@ impl Session {
             _ => Err(CloseReason::NoStatus),
         }
     }
+}
+
+fn take_users(push: &mut v1::PushView) -> Option<UserList> {
+    let list = push.users.take()?;
+    let users = list.users.into_iter().map(|user| User {
+        name: user.name,
+        read: user.read,
+        read_write: user.read_write,
+        is_api_server: user.is_api_server,
+    });
+    Some(UserList {
+        id: list.id,
+        epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
+        users: users.collect(),
+    })
 }
 
 pub(super) fn silent_at() -> Instant {

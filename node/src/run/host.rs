@@ -8,7 +8,9 @@ use std::time::Duration;
 use rustls_pki_types::CertificateDer;
 use standby_core::NodeId;
 use standby_interface::tls::Trust;
-use standby_interface::{ClientIdentity, Connecting, Host, SiteSecrets, Stream, ZeoStatus};
+use standby_interface::{
+    ClientIdentity, Connecting, DeclaredUsers, Host, SiteSecrets, Stream, ZeoStatus,
+};
 
 use crate::limits::HANDSHAKE_MS;
 use crate::peers::dialer::{Addresses, connect};
@@ -83,6 +85,10 @@ impl Host for NodeHost {
 
     fn site_secrets(&self) -> SiteSecrets {
         self.tls.as_ref().map_or_default(Tls::site_secrets)
+    }
+
+    fn declared_users(&self) -> DeclaredUsers {
+        self.shared.control.users.clone()
     }
 
     fn connect<'a>(&'a self, node: &'a NodeId) -> Connecting<'a> {

@@ -90,6 +90,7 @@ pub struct LoopbackCluster {
     /// The feed's configuration, for each node that has one.
     feeds: BTreeMap<usize, v1::FeedConfig>,
     scrub: Option<v1::ScrubConfig>,
+    users: Option<v1::UserList>,
     followers_replace_relays: bool,
 }
 
@@ -182,6 +183,7 @@ impl LoopbackCluster {
             proxies: BTreeMap::new(),
             feeds: BTreeMap::new(),
             scrub: None,
+            users: None,
             followers_replace_relays: false,
         })
     }
@@ -521,6 +523,12 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
+    /// Declares etcd's users, as `spec.etcd.users` does.
+    pub async fn set_users(&mut self, users: v1::UserList) -> anyhow::Result<()> {
+        self.users = Some(users);
+        self.push(&[]).await
+    }
+
     async fn push_with(&self, await_nodes: &[NodeId], stopped: bool) -> anyhow::Result<()> {
         let peers: Vec<_> = self
             .nodes
@@ -549,6 +557,7 @@ impl LoopbackCluster {
             followers_replace_relays: self.followers_replace_relays,
             feed: None,
             scrub: self.scrub.clone(),
+            users: self.users.clone(),
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };

@@ -1,5 +1,6 @@
 //! etcd's users in a cluster: no path around the permissions, and tokens that survive a failover.
 
+mod declared;
 mod ha;
 
 use std::fmt::Debug;
@@ -99,14 +100,24 @@ async fn start() -> (LoopbackCluster, NamedTempFile) {
 
 /// Posts `body` to the primary's JSON gateway with root's certificate, and returns the response.
 async fn post(cluster: &LoopbackCluster, path: &str, token: Option<&str>, body: &str) -> String {
+    let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
+    post_as(cluster, "root", path, &token, body).await
+}
+
+async fn post_as(
+    cluster: &LoopbackCluster,
+    user: &str,
+    path: &str,
+    headers: &str,
+    body: &str,
+) -> String {
     let certificates = cluster.certificates().expect("the cluster uses TLS");
-    let tls = TlsConnector::from(certificates.user("root").expect("issue a certificate"));
+    let tls = TlsConnector::from(certificates.user(user).expect("issue a certificate"));
     let stream = TcpStream::connect(cluster.node(0).client_address()).await;
     let name = "node-0".try_into().expect("a valid DNS name");
     let stream = tls.connect(name, stream.expect("connect")).await;
     let stream = stream.expect("the handshake succeeds");
-    let token = token.map_or_else(String::new, |token| format!("Authorization: {token}\r\n"));
-    let request = http::request(&format!("POST /v3/{path}"), &token, body);
+    let request = http::request(&format!("POST /v3/{path}"), headers, body);
     http::send(stream, &request).await.expect("a response")
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::declared::COMPACTION_KEY;
 use super::ranges::KeySet;
 use super::store::AuthStore;
 use crate::command::{Caller, Command};
@@ -59,6 +60,12 @@ impl<'a> Access<'a> {
         }
         let user = self.store.users.get(&self.caller()?.user);
         permit(user.ok_or(AuthError::UserNotFound)?.is_root)
+    }
+
+    /// Requires a declared kube-apiserver.
+    pub fn api_server(self) -> Checked {
+        permit(self.store.is_declared(&self.caller()?.user) && self.admin().is_err())?;
+        self.range(Permission::Write, COMPACTION_KEY, &[])
     }
 
     /// Requires the root role, or to be the user `name`.

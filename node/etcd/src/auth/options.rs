@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::SiteSecrets;
+use standby_interface::{DeclaredUsers, SiteSecrets};
 
 use super::jwt::Jwt;
 use super::password::Passwords;
@@ -36,6 +36,10 @@ pub struct AuthOptions {
     /// Ties simple tokens to the site. The node provides it.
     #[arg(skip)]
     pub site_secrets: SiteSecrets,
+
+    /// The users that the operator declares. The node provides them.
+    #[arg(skip)]
+    pub declared_users: DeclaredUsers,
 }
 
 impl AuthOptions {

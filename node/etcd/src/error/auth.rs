@@ -69,6 +69,8 @@ pub enum AuthError {
          root's password; change it there"
     )]
     Managed,
+    #[error("{STANDBY_PREFIX} spec.etcd.users keeps authentication enabled; empty that list first")]
+    UsersDeclared,
     #[error("{STANDBY_PREFIX} the user may no longer read a watched key")]
     WatchRevoked,
 }
@@ -88,7 +90,8 @@ impl AuthError {
             | Self::RoleNotGranted
             | Self::PermissionNotGranted
             | Self::MemoryFull
-            | Self::Managed => Code::FailedPrecondition,
+            | Self::Managed
+            | Self::UsersDeclared => Code::FailedPrecondition,
             Self::UserEmpty
             | Self::RoleEmpty
             | Self::Failed

@@ -125,7 +125,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let memory = node.view().memory();
         memory.budget().register_metrics(&options.registry)?;
         let limits = MessageLimits::new(node.limits(), memory.clone());
-        let gateway = || Gateway::new(limits.clone(), options.max_concurrent_streams);
+        let guard = Arc::clone(node.guard());
+        let gateway = || Gateway::new(guard, limits.clone(), options.max_concurrent_streams);
         let conversions = Arc::new(Conversions {
             gateway: (!options.without_gateway).then(gateway),
             limits: limits.clone(),
@@ -133,6 +134,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let mut background = JoinSet::new();
         background.spawn(node.clone().run_leases());
         background.spawn(node.clone().run_auth());
+        background.spawn(node.clone().run_declared_users());
         background.spawn(memory.clone().run_reclaimer());
 
         let role = node.replication().role();

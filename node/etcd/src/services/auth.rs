@@ -33,6 +33,16 @@ pub(super) struct Requester {
     call: Option<Call>,
 }
 
+impl Requester {
+    /// The node, for a change that needs the root role. That user exists whenever auth is on.
+    pub fn root() -> Self {
+        Self {
+            caller: Some(Caller::named(ROOT)),
+            call: None,
+        }
+    }
+}
+
 /// etcdserverpb.Auth
 pub struct AuthService<R> {
     node: Node<R>,
@@ -135,6 +145,10 @@ impl<R: Replication<Outcome>> AuthService<R> {
         };
         if undoes_flag && self.node.guard().root_password_file().is_some() {
             return Err(AuthError::Managed.into());
+        }
+        if matches!(change, Change::Disable(_)) && self.node.guard().declared_users().any(|_| true)
+        {
+            return Err(AuthError::UsersDeclared.into());
         }
         self.node.change_auth(change, requester).await?;
         Ok(Some(self.header()))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use standby_interface::DeclaredUsers;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Extensions, Request};
@@ -78,6 +79,7 @@ pub struct Guard {
     tokens: Arc<Tokens>,
     passwords: Passwords,
     root_password_file: Option<PathBuf>,
+    declared_users: DeclaredUsers,
 }
 
 /// The rule for administrative calls. A method cannot be passed as a rule, because of its lifetime.
@@ -88,6 +90,11 @@ pub(super) fn root_role(access: Access<'_>) -> Result<(), AuthError> {
 /// The rule for calls that every user may make.
 pub(super) fn any_user(access: Access<'_>) -> Result<(), AuthError> {
     access.existing_user()
+}
+
+/// The rule for a compaction that is only acknowledged.
+pub(super) fn api_server(access: Access<'_>) -> Result<(), AuthError> {
+    access.api_server()
 }
 
 /// The user of a watch stream. The stream continues after its token expires, but not after the
@@ -128,6 +135,7 @@ impl Guard {
             tokens: Arc::new(options.tokens(cluster_id)),
             passwords: options.passwords(),
             root_password_file: options.root_password_file.clone(),
+            declared_users: options.declared_users.clone(),
         }
     }
 
@@ -137,6 +145,27 @@ impl Guard {
 
     pub(super) fn root_password_file(&self) -> Option<&Path> {
         self.root_password_file.as_deref()
+    }
+
+    pub(super) fn declared_users(&self) -> &DeclaredUsers {
+        &self.declared_users
+    }
+
+    /// Whether the operator's list has the user of `peer`'s certificate.
+    fn is_listed(&self, peer: &Peer) -> bool {
+        let name = peer.common_name();
+        name.is_some_and(|name| self.declared_users.any(|user| user.name == name))
+    }
+
+    /// Whether the certificate of `peer` names a user of the JSON gateway. In etcd it never does,
+    /// because any site can make a browser that holds one send requests. A declared user has no
+    /// other proof, so its certificate counts unless a browser presents it.
+    pub(crate) fn counts_in_gateway(&self, peer: &Peer, is_browser: bool) -> bool {
+        let Ok(Some(store)) = self.enforced() else {
+            return self.is_listed(peer);
+        };
+        let name = peer.common_name();
+        !is_browser && name.is_some_and(|name| store.is_declared(name))
     }
 
     /// The auth state; `None` while auth is off and may be.
@@ -175,7 +204,12 @@ impl Guard {
         who: &Credentials,
         rule: impl FnOnce(Access<'_>) -> Result<(), AuthError>,
     ) -> Result<Option<Caller>, AuthError> {
+        let is_listed = |peer| self.is_listed(peer);
         let store = match self.enforced() {
+            // A declared user's Secret may exist before auth is on, and must not open all keys.
+            Ok(None) if who.extensions.get().is_some_and(is_listed) => {
+                return Err(AuthError::NotReady);
+            }
             Ok(None) => return Ok(None),
             _ if who.extensions.get::<HealthCheck>().is_some() => return Ok(None),
             Ok(Some(store)) => store,

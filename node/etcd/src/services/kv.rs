@@ -8,7 +8,7 @@ use standby_core::Position;
 use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
-use super::guard::{Credentials, root_role};
+use super::guard::{Credentials, api_server, root_role};
 use super::node::{Node, outcome_mismatch};
 use super::{ignore_value, tenant_quota, validate};
 use crate::auth::{Access, Permission};
@@ -284,6 +284,12 @@ impl<R: Replication<Outcome>> Kv for KvService<R> {
         let (who, CompactionRequest { revision, physical }) = Credentials::split(request);
         // Without a caller the command counts as the node's own, so auth must really be off.
         self.node.barrier().await?;
+        // A kube-apiserver compacts every five minutes. The history is everyone's, so the store's own
+        // retention decides instead, and a refusal would only fill both logs.
+        if let Ok(Some(_)) = self.node.guard().check(&who, api_server) {
+            let header = Some(self.node.current_header());
+            return Ok(Response::new(CompactionResponse { header }));
+        }
         let caller = self.node.authorize_write(&who, root_role).await?;
         self.node.compact_as(revision, caller).await?;
         if physical && let Err(error) = self.sweep().await {

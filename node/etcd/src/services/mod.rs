@@ -5,6 +5,7 @@ mod alarms;
 pub mod auth;
 mod authorize;
 pub mod cluster;
+mod declared_users;
 pub(crate) mod diagnosis;
 pub mod election;
 pub(crate) mod forwarding;

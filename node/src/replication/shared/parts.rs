@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index};
-use standby_interface::ZeoStatus;
+use standby_interface::{DeclaredUsers, ZeoStatus};
 use standby_store::disk::Inodes;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::volume::LEVEL_MIN;
@@ -200,6 +200,8 @@ pub struct InterfaceShared {
 pub struct ControlShared {
     /// When the leading operator's last command arrived, on the process clock.
     pub(super) last_operator_contact: AtomicU64,
+    /// The declared users. The interface adds whether they are in effect.
+    pub users: DeclaredUsers,
 }
 
 /// Written by the connections to other nodes.

@@ -3,6 +3,7 @@
 mod alarms;
 mod auth;
 mod compaction;
+mod declared_users;
 mod kv;
 mod lease;
 mod memory;
@@ -118,7 +119,12 @@ impl Replication<Outcome> for FakeReplication {
 
     fn read_barrier(&self) -> ReplicationFuture<'_, ()> {
         self.barriers.fetch_add(1, Ordering::Relaxed);
-        Box::pin(async move { self.check() })
+        Box::pin(async move {
+            match self.check() {
+                Err(ReplicationError::DiskFull { .. }) => Ok(()),
+                other => other,
+            }
+        })
     }
 
     fn propose_anywhere(

@@ -1,0 +1,85 @@
+//! Keeps the store's users as the operator declares them. The primary logs the changes as ordinary
+//! auth commands of root, and every node reports whether its state matches the list.
+
+use std::time::Duration;
+
+use standby_interface::{Replication, Role, UserList, UsersStatus};
+
+use super::auth::Requester;
+use super::node::Node;
+use crate::auth::new_token_key;
+use crate::error::EtcdError;
+use crate::limits::AUTH_CHECK_MS;
+use crate::pb::commandpb::auth_change::Change;
+use crate::state::Outcome;
+
+impl<R: Replication<Outcome>> Node<R> {
+    /// Follows the list, and undoes changes by hand, until the future is dropped.
+    pub(crate) async fn run_declared_users(self) {
+        let declared = self.guard().declared_users();
+        let mut lists = declared.subscribe();
+        let mut role = self.replication().role();
+        loop {
+            let list = lists.borrow_and_update().clone();
+            role.mark_unchanged();
+            let status = match &list {
+                Some(list) => self.maintain_users(list).await,
+                None => UsersStatus::default(),
+            };
+            if declared.set_status(status.clone()) != status
+                && let Some(error) = status.failure
+            {
+                tracing::warn!(error, "cannot apply spec.etcd.users; will retry");
+            }
+            tokio::select! {
+                Ok(()) = lists.changed() => {}
+                Ok(()) = role.changed() => {}
+                () = tokio::time::sleep(Duration::from_millis(AUTH_CHECK_MS)) => {}
+            }
+        }
+    }
+
+    pub(super) async fn maintain_users(&self, list: &UserList) -> UsersStatus {
+        let role = self.role();
+        // A node that has missed a push must not bring back a user that another primary has removed.
+        let may_apply = role.role == Role::Primary && list.epoch == Some(role.epoch);
+        let mut status = UsersStatus::default();
+        if may_apply && !self.missing_changes(list).is_empty() {
+            let applied = self.apply_users(list).await;
+            status.failure = applied.err().map(|error| error.to_string());
+        }
+        if self.missing_changes(list).is_empty() {
+            status.applied = list.id;
+        }
+        status
+    }
+
+    fn missing_changes(&self, list: &UserList) -> Vec<Change> {
+        let has_root_password = self.guard().root_password_file().is_some();
+        let store = self.view().auth().get();
+        store.changes_for(&list.users, has_root_password, new_token_key)
+    }
+
+    /// After a refused grant, as on a full disk, this still takes access away, but does nothing else:
+    /// enabling auth without an earlier grant would lock clients out.
+    async fn apply_users(&self, list: &UserList) -> Result<(), EtcdError> {
+        self.barrier().await?;
+        self.check_not_mirroring()?;
+        let mut result = Ok(());
+        for change in self.missing_changes(list) {
+            let removes = matches!(
+                change,
+                Change::DeleteUser(_)
+                    | Change::DeleteRole(_)
+                    | Change::RevokeRole(_)
+                    | Change::RevokePermission(_)
+            );
+            if removes {
+                self.change_auth(change, Requester::root()).await?;
+            } else if result.is_ok() {
+                result = self.change_auth(change, Requester::root()).await.map(drop);
+            }
+        }
+        result
+    }
+}
