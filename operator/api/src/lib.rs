@@ -29,11 +29,11 @@ mod view;
 mod zeo;
 
 pub use cluster::{
-    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
-    FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
-    NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata, Preference, Reads, Relay,
-    RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions, ServiceTemplate,
-    ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
+    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, EtcdUser,
+    Failover, FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance,
+    MaintenanceWindow, NetworkPolicyOptions, NetworkSource, PasswordSecret, PodMetadata,
+    Preference, Reads, Relay, RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions,
+    ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
 };
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use placement::{Placement, Spread, SpreadPolicy};

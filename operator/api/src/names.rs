@@ -51,6 +51,8 @@ pub const ANNOTATION_ELIGIBLE_HOSTS: &str = "standby.dev/eligible-hosts";
 pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
+/// Annotation of the operator's Secret: the comma-separated users that may have a Secret.
+pub const ANNOTATION_USERS: &str = "standby.dev/users";
 /// CA Secret annotation: the administrator sets it to `true` to rotate the CA.
 pub const ANNOTATION_ROTATE_CA: &str = "standby.dev/rotate-ca";
 /// CA Secret annotation: since when every certificate has been consistent with this CA (RFC 3339).

@@ -8,7 +8,7 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View, View
 use standby_operator_core::model::{
     Capabilities, CpuPressure, FeedFailure, FeedReport, FeedState, KvHash, LinkLoss, LinkState,
     MtuProbes, NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass,
-    ScrubReport, SiteSubscriber, StorageReport, Subscription, Superseded, WriteStall,
+    ScrubReport, SiteSubscriber, StorageReport, Subscription, Superseded, UsersReport, WriteStall,
 };
 
 /// A malformed report.
@@ -142,6 +142,10 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
         tid_ahead_seconds: zeo.tid_ahead_seconds,
         scrub: report.scrub.take().map(scrub),
+        users: report.users.take().map(|users| UsersReport {
+            applied: users.applied,
+            failure: Some(users.failure).filter(|why| !why.is_empty()),
+        }),
     }
 }
 

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
     validation = Rule::new("(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1").message(
         "set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions"
     ),
-    validation = Rule::new("!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))").field_path(".tenantQuota").message(
-        "tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete"
+    validation = Rule::new("!has(self.tenantQuota) || ((has(self.auth) || has(self.users)) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))").field_path(".tenantQuota").message(
+        "tenantQuota needs auth or users, which tell tenants apart, and autoCompactionRetention, which frees what they delete"
     )
 )]
 pub struct EtcdOptions {
@@ -64,14 +64,47 @@ pub struct EtcdOptions {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub auth: Option<EtcdAuth>,
     /// What each tenant, an etcd user without the root role, may store with its history, such as
-    /// 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it
-    /// deletes nothing.
+    /// 400Mi. From 1Mi to half of the quota. Needs autoCompactionRetention, and auth or users.
+    /// Lowering it deletes nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0").message(Message::Expression(
         "'tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was \"' + self + '\"'".into()
     )))]
     pub tenant_quota: Option<String>,
+    /// Users that may use only their own keys. The first one enables authentication, and
+    /// NAME-client-tls then keeps its access unless auth is set. Changes need no restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 100))]
+    #[x_kube(validation = Rule::new("self.all(a, self.exists_one(b, a.name == b.name))").message("each user needs a name of its own"))]
+    pub users: Option<Vec<EtcdUser>>,
+}
+
+/// A user of etcd, and its permissions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct EtcdUser {
+    /// The user's name. Its client certificate is in the Secret NAME-user-USER.
+    #[schemars(
+        length(min = 1, max = 63),
+        regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$")
+    )]
+    #[x_kube(validation = Rule::new("self != 'root' && !self.endsWith('-tls')").message(
+        "a user's name must not be root, nor end in -tls as the nodes' Secrets do"
+    ))]
+    pub name: String,
+    /// Key prefixes that it may read and watch, such as /config/.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 256)))]
+    pub read: Vec<String>,
+    /// Key prefixes that it may also write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 256)))]
+    pub read_write: Vec<String>,
+    /// Grants what a kube-apiserver with this --etcd-prefix needs, such as /registry.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 2, max = 256), regex(pattern = r"^(/[^/]+)+/?$"))]
+    pub kube_apiserver_prefix: Option<String>,
 }
 
 /// Settings of etcd's authentication.

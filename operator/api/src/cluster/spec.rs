@@ -113,8 +113,14 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0").field_path(".etcd.quota").message(Message::Expression(
         "'etcd.quota must be less than storage.size (' + self.storage.size + ')'".into()
     )),
-    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))").field_path(".etcd").message(
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth) || has(self.etcd.users))").field_path(".etcd").message(
         "the fields of etcd need interface: Etcd"
+    ),
+    validation = Rule::new("!has(self.etcd) || !has(self.etcd.users) || self.etcd.users.size() == 0 || self.tls.client == 'Mutual'").field_path(".etcd.users").message(
+        "etcd.users needs tls.client: Mutual, because a certificate identifies each user"
+    ),
+    validation = Rule::new("!has(oldSelf.etcd) || !has(oldSelf.etcd.users) || oldSelf.etcd.users.size() == 0 || (has(self.etcd) && has(self.etcd.users))").field_path(".etcd.users").message(
+        "removing etcd.users would leave the users their access: set it to [] first"
     ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
         "zeo needs interface: Zeo"

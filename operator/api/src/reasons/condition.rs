@@ -156,6 +156,8 @@ string_enum! {
         InternalError = "InternalError",
         /// `Ready`, `Available`, `Stalled`: a certificate that the user supplies has expired.
         CertificateExpired = "CertificateExpired",
+        /// `Ready`: the primary cannot apply `spec.etcd.users`.
+        UsersNotApplied = "UsersNotApplied",
         /// `Importing`: an import has begun and not finished, so no pack runs.
         ImportInProgress = "ImportInProgress",
         /// `StorageWarning`: a volume has too few inodes left for more blobs.

@@ -279,10 +279,35 @@ fn every_etcd_field_is_refused_on_a_zeo_cluster() {
         let (value, expected) = match field.as_str() {
             // It needs `auth`, which is refused in turn.
             "tenantQuota" => (json!("20Mi"), "tenantQuota needs auth"),
+            "users" => (json!([]), "the fields of etcd need interface: Etcd"),
             _ => (json!(20_000_000), "the fields of etcd need interface: Etcd"),
         };
         assert_rejected(None, &with_etcd(json!({ field: value })), expected);
     }
+}
+
+#[test]
+fn users_need_their_own_names_and_certificates_and_do_not_vanish_with_the_field() {
+    let with_etcd = |etcd: Value| cluster(&json!({ "storage": { "size": "1Gi" }, "etcd": etcd }));
+    let named = |names: &[&str]| {
+        let users = Vec::from_iter(names.iter().map(|name| json!({ "name": name })));
+        with_etcd(json!({ "users": users }))
+    };
+    let (two, none, unset) = (named(&["a", "b"]), named(&[]), with_etcd(json!({})));
+    for (old, new) in [(&unset, &two), (&two, &none), (&none, &unset)] {
+        assert_eq!(validate(Some(old), new), "");
+    }
+    assert_rejected(Some(&two), &unset, "set it to [] first");
+    assert_rejected(None, &named(&["a", "b", "a"]), "a name of its own");
+    for name in ["root", "eu-1-tls"] {
+        assert_rejected(None, &named(&[name]), "must not be root");
+    }
+    let mut changed = two.clone();
+    changed["spec"]["etcd"]["tenantQuota"] = json!("20Mi");
+    changed["spec"]["etcd"]["autoCompactionRetention"] = json!("5m");
+    assert_eq!(validate(None, &changed), "");
+    changed["spec"]["tls"] = json!({ "client": "ServerOnly" });
+    assert_rejected(None, &changed, "needs tls.client: Mutual");
 }
 
 #[test]

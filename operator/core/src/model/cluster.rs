@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use standby_api::profile::Profile;
-use standby_api::{Durability, FailoverMode, Interface, StandbyCluster};
+use standby_api::{Client, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
@@ -17,6 +18,7 @@ use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
 use crate::spec::sites::Sites;
+use crate::spec::users::Users;
 use crate::spec::validate::{TrialState, ValidatedCluster};
 
 /// The desired state of a cluster.
@@ -152,6 +154,10 @@ pub struct DesiredResources {
     pub interface: Interface,
     /// `spec.formatLevel`, or zero if that is unset.
     pub format_level: u32,
+    /// `spec.etcd.users`, if that is set.
+    pub users: Option<Arc<Users>>,
+    /// Some pods may ask their clients for no certificate.
+    pub lacks_mutual_tls: bool,
 }
 
 /// The limits that a pod spec sets.
@@ -177,6 +183,12 @@ impl Limits {
 }
 
 impl DesiredResources {
+    /// The users that nodes may apply. Without certificates, enabling auth would lock out every client.
+    pub(crate) fn users_to_apply(&self) -> Option<&Arc<Users>> {
+        let users = self.users.as_ref();
+        users.filter(|users| users.list.is_empty() || !self.lacks_mutual_tls)
+    }
+
     fn set_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.built_from = pod::built_from(cluster);
         let history = &cluster.history;
@@ -188,6 +200,8 @@ impl DesiredResources {
             && !self.tolerates_karpenter
             && !self.trial.is_rolled_back();
         self.limits = Limits::of(cluster);
+        let mut specs = cluster.specs_in_use();
+        self.lacks_mutual_tls = specs.any(|spec| spec.pod.tls.client != Client::Mutual);
         let earlier = history.last_healthy.iter().chain(&history.previous);
         self.earlier_limits = earlier
             .map(|spec| (pod::built_from(spec), Limits::of(spec)))
@@ -318,6 +332,7 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_class_exists: None,
         interface: cluster.interface,
         format_level: cluster.format_level,
+        users: cluster.users.clone(),
         ..DesiredResources::default()
     };
     desired.set_pod_specs(cluster);

@@ -36,7 +36,8 @@ pub use precondition::{Precondition, Recovery, SitePromotion, check_record};
 pub use pressure::{CpuPressure, LinkLoss, MtuProbes, Pressure};
 pub use relay::{HostWithoutRelay, RelayAbsence, RelayFacts, RelayHosts};
 pub use report::{
-    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, WriteStall,
+    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, UsersReport,
+    WriteStall,
 };
 pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};
 pub use slow_node::{Shortage, SlowNode};

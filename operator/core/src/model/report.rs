@@ -228,6 +228,17 @@ pub struct StorageReport {
     pub memory_limit_bytes: Option<u64>,
     /// `None` if the node's build cannot scrub.
     pub scrub: Option<ScrubReport>,
+    /// `None` if the node's build ignores declared users.
+    pub users: Option<UsersReport>,
+}
+
+/// Whether the declared users are in effect on a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UsersReport {
+    /// The ID of the list that the node's state matches, or zero.
+    pub applied: u64,
+    /// Why a primary cannot apply its list.
+    pub failure: Option<String>,
 }
 
 impl NodeReport {

@@ -1,6 +1,7 @@
 //! Extracts from a plan the commands to send to each node.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use standby_core::{Epoch, NodeId, View};
 
@@ -11,6 +12,7 @@ use crate::resources::view::loss_summary;
 use crate::rules::damage;
 use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay, relays_with_fallback};
 use crate::rules::site::own_nodes;
+use crate::spec::users::Users;
 use crate::tracker::Tracker;
 
 /// The commands that a plan has for the cluster's nodes.
@@ -38,6 +40,8 @@ pub struct NodeCommands {
     pub followers_replace_relays: bool,
     /// The addresses of the starved relays that may step aside.
     pub relays_with_fallback: Vec<String>,
+    /// The users that the primary must keep. Without a list, as while paused, it leaves them alone.
+    pub users: Option<Arc<Users>>,
     /// The nodes that never take over, including those that are being removed and so have no part in the feed.
     never_promoted: BTreeSet<String>,
     /// The node that must step down, and in which epoch.
@@ -70,6 +74,7 @@ impl NodeCommands {
         let peers = nodes
             .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
             .collect();
+        let users = observation.cluster.desired.users_to_apply();
         Some(Self {
             feed: feed::configs(round),
             scrub_requests: damage::scrub_requests(observation),
@@ -77,6 +82,7 @@ impl NodeCommands {
             hosts_without_relay: hosts_awaiting_relay(observation),
             followers_replace_relays: followers_replace_relays(observation),
             relays_with_fallback: relays_with_fallback(observation, tracker),
+            users: users.filter(|_| plan.withheld.is_none()).cloned(),
             never_promoted: observation.replicas.keys().cloned().collect(),
             view,
             await_nodes,

@@ -223,8 +223,8 @@ impl Authority {
             source,
         };
         let names = all_names(subject, extra_names);
-        let mut params = CertificateParams::new(names.clone()).map_err(fail)?;
-        params.distinguished_name = distinguished_name(&names[0]);
+        let mut params = CertificateParams::new(names).map_err(fail)?;
+        params.distinguished_name = distinguished_name(&subject.common_name());
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = subject.usages();
         params.use_authority_key_identifier_extension = true;

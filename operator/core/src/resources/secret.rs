@@ -30,6 +30,12 @@ pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client-tls")
 }
 
+/// The name of a declared user's Secret.
+#[must_use]
+pub fn user_name(cluster: &str, user: &str) -> String {
+    format!("{cluster}-user-{user}")
+}
+
 /// The name of the Secret that the operator authenticates to nodes with.
 #[must_use]
 pub fn operator_name(cluster: &str) -> String {
@@ -94,6 +100,13 @@ pub fn client(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
         meta::labels(cluster),
         issued,
     )
+}
+
+/// A declared user's Secret.
+#[must_use]
+pub fn user(cluster: &ValidatedCluster, user: &str, issued: &Issued) -> Secret {
+    let name = user_name(&cluster.name, user);
+    leaf(cluster, name, meta::labels(cluster), issued)
 }
 
 /// The Secret that the operator authenticates to nodes with.

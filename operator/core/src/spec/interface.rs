@@ -10,6 +10,7 @@ use serde_json::Value;
 use standby_api::{EtcdOptions, Interface, PasswordSecret};
 
 pub(crate) use self::etcd::default_quota;
+pub(super) use self::etcd::leaves_compaction_to_clients;
 use super::invalid::Invalid;
 use super::pod_settings::PodSettings;
 use super::validated::ValidatedStorage;

@@ -18,6 +18,7 @@ pub mod scheduling;
 pub mod scrub;
 pub mod services;
 pub mod sites;
+pub mod users;
 pub mod validate;
 mod validated;
 

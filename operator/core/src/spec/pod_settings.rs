@@ -70,6 +70,7 @@ impl PodSettings {
     ) -> Self {
         let mut pod = Self::deserialize(json!(spec)).expect("the fields have the spec's types");
         pod.tls.extra_names.clear();
+        pod.etcd.users = None;
         (pod.image, pod.architecture) = match &spec.image {
             Some(image) => (image.clone(), None),
             None => (

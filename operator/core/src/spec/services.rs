@@ -27,14 +27,18 @@ impl ValidatedCluster {
         let Some(policy) = &self.network_policy else {
             return Vec::new();
         };
-        // During an update, some pods still serve by the settings of an earlier spec.
-        let earlier = [&self.history.last_healthy, &self.history.previous];
-        let mut specs = earlier.into_iter().flatten().map(Box::as_ref).chain([self]);
+        let mut specs = self.specs_in_use();
         if !policy.clients_from.is_empty() || specs.all(Self::authenticates_clients) {
             return policy.clients_from.clone();
         }
         let own_namespace = NetworkSource::default();
         vec![own_namespace]
+    }
+
+    /// During an update, some pods still serve by the settings of an earlier spec.
+    pub(crate) fn specs_in_use(&self) -> impl Iterator<Item = &Self> {
+        let earlier = [&self.history.last_healthy, &self.history.previous];
+        earlier.into_iter().flatten().map(Box::as_ref).chain([self])
     }
 
     fn authenticates_clients(&self) -> bool {

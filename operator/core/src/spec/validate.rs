@@ -20,7 +20,7 @@ use super::certificates::{self, Certificates};
 use super::invalid::{check_range, or_error};
 use super::pod_settings::PodSettings;
 use super::sites::{self, Sites};
-use super::{backup, groups, quantity, relay, scrub, services};
+use super::{backup, groups, quantity, relay, scrub, services, users};
 use crate::spec::policy::{Limit, Policy, Window};
 
 /// Minimum volume size. The log needs an active file and two preallocated ones of 64 MiB each, and
@@ -84,6 +84,8 @@ pub fn validate_for_failover(
     }
     // The default policy requests no optional switchovers.
     partial.policy = Policy::default();
+    // No user may gain or lose access by an invalid list.
+    partial.users = None;
     partial.groups = validator.groups(cluster, settings, &partial.id);
     Some(partial)
 }
@@ -131,6 +133,7 @@ impl Validator {
             services: services::validate(spec, &mut self.0),
             relay: (spec.relay.as_ref()).map(|given| relay::validate(given, spec, &mut self.0)),
             backups: backup::validate(&name, spec, &mut self.0),
+            users: users::validate(spec, &mut self.0),
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             id: adopted.unwrap_or_else(|| ClusterId(shared_id.unwrap_or(&uid).clone())),

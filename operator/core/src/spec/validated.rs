@@ -1,6 +1,7 @@
 //! The validated form of a `StandbyCluster`, and the operator's settings that complete it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
@@ -17,6 +18,7 @@ use super::relay::Relay;
 use super::scrub::ScrubSettings;
 use super::services::Services;
 use super::sites::Sites;
+use super::users::Users;
 
 /// The operator settings that affect generated objects.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -154,6 +156,8 @@ pub struct ValidatedCluster {
     pub service_delay: Duration,
     /// The additional names in server certificates.
     pub certificates: Certificates,
+    /// `spec.etcd.users`, if that is set.
+    pub users: Option<Arc<Users>>,
     /// Whether the read-only Service may route to the synchronous standby.
     pub read_only_from_synchronous: bool,
     /// The type and metadata of the Services.
@@ -191,6 +195,12 @@ impl ValidatedCluster {
     #[must_use]
     pub fn profile(&self) -> &'static Profile {
         self.interface.profile()
+    }
+
+    /// The names of the declared users.
+    pub fn user_names(&self) -> impl Iterator<Item = &str> {
+        let users = self.users.iter().flat_map(|users| &users.list);
+        users.map(|user| user.name.as_str())
     }
 
     /// The replica group with this name.

@@ -27,6 +27,7 @@ mod shortage;
 mod site;
 mod stalls;
 mod storage;
+mod users;
 
 use standby_api::reasons::ConditionReason;
 use standby_api::{StandbyClusterStatus, names};
@@ -161,5 +162,6 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     problems.list.extend(scrubs::damage(inputs));
     problems.list.extend(nodes::slow(inputs));
     problems.list.extend(drift::differences(inputs));
+    problems.list.extend(users::difference(inputs));
     problems
 }

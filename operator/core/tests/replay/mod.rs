@@ -16,4 +16,5 @@ mod rebuilds;
 mod rollouts;
 mod scenarios;
 mod shared_hosts;
+mod users;
 mod volumes;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::objects::{assert_refused, pod_with};
+use super::objects::{assert_refused, pod_with, valid_with};
 
 fn pod(etcd: &Value) -> Value {
     pod_with(&json!({ "etcd": etcd }), "db-1")
@@ -113,4 +113,47 @@ fn a_tenant_quota_becomes_a_flag_unless_it_cannot_work() {
         etcd[field] = value;
         assert_refused(&json!({ "etcd": etcd }), expected);
     }
+}
+
+#[test]
+fn users_change_no_pod_and_suffice_for_a_tenant_quota() {
+    let with_users = |users: Value| {
+        pod(&json!({ "tenantQuota": "400Mi", "autoCompactionRetention": "5m", "users": users }))
+    };
+    let kube = json!({ "name": "kube", "kubeApiserverPrefix": "/registry" });
+    assert_eq!(with_users(json!([kube])), with_users(json!([])));
+    assert_eq!(pod(&json!({ "users": [kube] })), pod(&json!({})));
+}
+
+#[test]
+fn an_api_servers_prefix_ends_in_one_slash() {
+    for prefix in ["/red", "/red/"] {
+        let users = json!([{ "name": "red", "kubeApiserverPrefix": prefix }]);
+        let users = valid_with(&json!({ "etcd": { "users": users } })).users;
+        assert_eq!(users.unwrap().list[0].read_write, ["/red/"]);
+    }
+}
+
+#[test]
+fn users_that_cannot_work_are_refused() {
+    let a = json!({ "name": "a" });
+    let large = json!({ "name": "a", "read": vec!["x".repeat(256); 100] });
+    for (users, expected) in [
+        (json!([a, a]), "lists a twice"),
+        (json!([{ "name": "root" }]), "was \"root\""),
+        (json!([{ "name": "client.standby.dev" }]), "DNS labels"),
+        (json!([{ "name": "eu-1-tls" }]), "do not end in -tls"),
+        (json!([{ "name": "a", "read": [""] }]), "an empty prefix"),
+        (json!([large]), "at most 24576 bytes"),
+    ] {
+        assert_refused(&json!({ "etcd": { "users": users } }), expected);
+    }
+    let kube = json!([{ "name": "kube", "kubeApiserverPrefix": "/registry" }]);
+    let uncompacted = json!({ "users": kube, "autoCompactionRetention": "0s" });
+    assert_refused(&json!({ "etcd": uncompacted }), "kube does not compact");
+    let etcd = json!({ "users": [a] });
+    let plaintext = json!({ "etcd": etcd, "tls": { "client": "Disabled" } });
+    assert_refused(&plaintext, "needs spec.tls.client: Mutual");
+    let zeo = json!({ "etcd": etcd, "interface": "Zeo" });
+    assert_refused(&zeo, "needs spec.interface: Etcd");
 }

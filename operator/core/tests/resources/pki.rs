@@ -479,3 +479,19 @@ fn keys_are_p_256() {
         assert_eq!(key.key_size(), 256);
     }
 }
+
+#[test]
+fn a_users_name_is_its_common_name_but_no_dns_name() {
+    let (authority, subject) = (authority(), Subject::User("db-1"));
+    let issued = authority.issue(&subject, now()).expect("issue");
+    let der = der(&issued.certificate_pem);
+    let (_, certificate) = X509Certificate::from_der(&der).expect("a certificate");
+    let name = certificate.subject().iter_common_name().next();
+    assert_eq!(name.expect("a common name").as_str(), Ok("db-1"));
+    assert_eq!(subject.names(), ["db-1.user.standby.dev"]);
+
+    let stored = secret::user(&cluster(), "db-1", &issued);
+    assert_eq!(authority.renewal(&stored, &subject, now()), None);
+    let later = authority.renewal(&stored, &subject, now() + days(800));
+    assert!(matches!(later, Some(Renewal::Due(_))), "{later:?}");
+}

@@ -43,6 +43,7 @@ use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::endpoint_slice::Family;
+use standby_operator_core::spec::users::Users;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 pub use self::capacity::{MIB, ResourceQuota, Store};
@@ -151,6 +152,8 @@ pub struct Sim {
 
     /// The primary's log when it last acknowledged a write.
     pub acknowledged: Vec<Write>,
+    /// The declared users in the store, which a primary applies together with a write.
+    pub users: Option<Arc<Users>>,
     pub writes: WriteCounts,
     /// Whether the last write succeeded.
     pub has_written: bool,
@@ -243,6 +246,7 @@ impl Sim {
             finishes_restores: true,
             allows_invalid_spec: false,
             acknowledged: Vec::new(),
+            users: None,
             writes: WriteCounts::default(),
             has_written: false,
             written_at: Micros(0),

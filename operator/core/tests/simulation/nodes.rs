@@ -154,6 +154,7 @@ impl Sim {
             let process = self.process_mut(&name);
             process.feed_config = commands.feed.get(&name).cloned().unwrap_or_default();
             process.scrub_requests.clone_from(&commands.scrub_requests);
+            process.users.clone_from(&commands.users);
             let Some(view) = commands.view_for(&name) else {
                 continue;
             };
@@ -243,6 +244,8 @@ impl Sim {
             self.check_nothing_lost(name, view, &log);
             log.push(write);
             self.acknowledged.clone_from(&log);
+            let pushed = self.process_mut(name).users.clone();
+            self.users = pushed.or(self.users.take());
         }
         for receiver in receivers {
             self.volume_mut(&receiver).log.clone_from(&log);

@@ -7,7 +7,7 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
     Capabilities, Container, CpuPressure, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
     Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream,
-    WriteStall, cluster_facts,
+    UsersReport, WriteStall, cluster_facts,
 };
 
 use super::{Host, Pod, Pvc, Sim};
@@ -187,6 +187,7 @@ impl Sim {
         let is_linked = |standby| self.linked(&node, standby);
         let index = Index(disk.log.len() as u64);
         let disk_bytes = self.file_system_bytes(name);
+        let applied_users = self.users.as_ref().filter(|_| self.users == process.users);
         Some(NodeReport {
             at: self.now(),
             pod_uid: pod.uid.clone(),
@@ -239,6 +240,10 @@ impl Sim {
                 memory_needed_bytes: self.store.memory,
                 memory_limit_bytes: pod.memory_limit,
                 scrub: Some(disk.scrub.clone()),
+                users: Some(UsersReport {
+                    applied: applied_users.map_or(0, |users| users.id),
+                    failure: None,
+                }),
                 ..StorageReport::default()
             },
             capabilities: Capabilities { level_max: 5 },

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 use standby_core::{Epoch, Micros, NodeId, Position, View};
 use standby_operator_core::model::{FeedReport, ScrubReport};
 use standby_operator_core::reconciler::FeedConfig;
+use standby_operator_core::spec::users::Users;
 
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -69,6 +70,8 @@ pub struct Process {
     /// Since when a write has waited for a follower whose disk is full.
     pub blocked_since: Option<Micros>,
     pub scrub_requests: Vec<String>,
+    /// The declared users that the operator last pushed.
+    pub users: Option<Arc<Users>>,
     pub feed_config: FeedConfig,
     pub feed: FeedReport,
 }

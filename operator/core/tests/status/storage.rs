@@ -1,10 +1,13 @@
 //! Imports, and problems of a database that still works.
 
-use standby_operator_core::model::StorageReport;
+use std::sync::Arc;
+
+use standby_operator_core::model::{StorageReport, UsersReport};
+use standby_operator_core::spec::users::Users;
 use standby_operator_core::tracker::Tracker;
 
 use super::{conditions, moment, status_of};
-use crate::support::{ObservationExt, healthy_view, observed_zeo};
+use crate::support::{ObservationExt, healthy_view, observed, observed_zeo};
 
 #[test]
 fn an_import_is_shown_until_a_primary_reports_its_end() {
@@ -41,4 +44,22 @@ fn the_warning_has_the_most_urgent_reason_and_every_cause() {
         assert!(status.conditions[5].message.contains(cause), "{cause}");
     }
     assert!(status.phase.unwrap().contains("InodesLow"));
+}
+
+#[test]
+fn users_that_the_primary_cannot_apply_make_the_cluster_unready() {
+    let mut observation = observed(Some(healthy_view()));
+    let list = Vec::new();
+    observation.cluster.desired.users = Some(Arc::new(Users { id: 3, list }));
+    let full = UsersReport {
+        applied: 0,
+        failure: Some("the disk is full".into()),
+    };
+    for (report, cause) in [(None, "its image is too old"), (Some(full), "disk is full")] {
+        observation.report_of(1).storage.users = report;
+        let status = status_of(&observation, &mut Tracker::default(), None, moment(1));
+        assert_eq!(conditions(&status)[0], "Ready=False UsersNotApplied");
+        assert_eq!(status.phase.unwrap(), "Not ready: UsersNotApplied");
+        assert!(status.why.unwrap().contains(cause), "{cause}");
+    }
 }

@@ -53,10 +53,12 @@ pub enum Change {
     /// The Secret with the key of the backups.
     MistypedBackupKey,
     MistypedStorageClass,
+    /// Adds a user, and removes any other.
+    Users,
 }
 
 impl Change {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -87,6 +89,7 @@ impl Change {
         MistypedBucket,
         MistypedBackupKey,
         MistypedStorageClass,
+        Users,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -99,6 +102,9 @@ impl Change {
             MissingSecret => json!({"tls": {"clientCASecret": {"name": MISSING_SECRET}}}),
             NoTolerations => json!({"placement": {"tolerations": null}}),
             HigherTenantQuota => json!({"etcd": {"tenantQuota": "16Mi"}}),
+            Users => {
+                json!({"etcd": {"users": [{"name": "kube", "kubeApiserverPrefix": "/registry"}]}})
+            }
             MoreMemory => json!({"resources": {"limits": {"memory": "768Mi"}}}),
             TooLittleMemory => json!({"resources": {"limits": {"memory": "128Mi"}}}),
             HigherQuota => json!({"etcd": {"quota": "900Mi"}}),

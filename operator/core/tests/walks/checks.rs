@@ -314,6 +314,9 @@ pub fn difference_from_spec(sim: &Sim) -> Option<String> {
         };
         return Some(format!("{name} {problem}"));
     }
+    if sim.spec().users.is_some() && sim.users != sim.spec().users {
+        return Some(format!("the users are {:?}", sim.users));
+    }
     let is_ready = sim.condition("Ready").starts_with("True");
     (is_stalled(sim) || !is_ready).then(|| format!("Ready is {}", sim.condition("Ready")))
 }

@@ -137,7 +137,10 @@ impl Walk {
     fn suit(&mut self, fault: Fault, change: Change) {
         let needs_tenants = fault == Fault::TenantFull || change == Change::HigherTenantQuota;
         let needs_etcd = matches!(fault, Fault::QuotaFull | Fault::MemoryFull)
-            || matches!(change, Change::HigherQuota | Change::TooLowQuota);
+            || matches!(
+                change,
+                Change::HigherQuota | Change::TooLowQuota | Change::Users
+            );
         if needs_tenants || needs_etcd {
             self.traits.retain(|name| *name != Zeo);
         }
@@ -159,6 +162,7 @@ impl Walk {
             "tenantQuota": "8Mi",
             "auth": {"rootPasswordSecret": {"name": "root"}},
             "autoCompactionRetention": "5m",
+            "users": [{"name": "shop", "readWrite": ["/shop/"]}],
         });
         for (applies, patch) in [
             (!is_etcd, json!({"interface": "Zeo"})),

@@ -8,6 +8,7 @@ use standby_control::{CONTROL_PORT, FEED_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
 use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Source};
 use standby_operator_core::resources::service::{self, Access};
+use standby_operator_core::spec::users::Users;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
@@ -95,12 +96,26 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         followers_replace_relays: commands.followers_replace_relays,
         relays_with_fallback: commands.relays_with_fallback.clone(),
         feed: commands.feed.get(node).map(feed_config),
+        users: commands.users.as_deref().map(user_list),
         scrub: Some(v1::ScrubConfig {
             interval_seconds: cluster.scrub.interval_seconds,
             bytes_per_second: cluster.scrub.bytes_per_second,
             requests: commands.scrub_requests.clone(),
             hash_revision: commands.hash_revision,
         }),
+    }
+}
+
+fn user_list(users: &Users) -> v1::UserList {
+    let list = users.list.iter().map(|user| v1::User {
+        name: user.name.clone(),
+        read: user.read.clone(),
+        read_write: user.read_write.clone(),
+        is_api_server: user.kube_apiserver_prefix.is_some(),
+    });
+    v1::UserList {
+        id: users.id,
+        users: list.collect(),
     }
 }
 

@@ -63,6 +63,8 @@ pub(super) async fn secrets(
             .iter()
             .map(|site| site_secret_name(&cluster.name, &site.name)),
     );
+    let users = cluster.user_names();
+    all.extend(users.map(|user| secret::user_name(&cluster.name, user)));
     if cluster.backups.archive.is_some() {
         all.push(secret::archiver_name(&cluster.name));
         all.push(site_secret_name(&cluster.name, backup::SITE));
@@ -143,7 +145,7 @@ async fn own<K: Object>(
     patch::<K>(context, cluster, "adopt", name, metadata).await
 }
 
-async fn patch<K: Object>(
+pub(super) async fn patch<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     verb: &str,

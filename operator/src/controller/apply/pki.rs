@@ -5,19 +5,22 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
 use kube::api::Api;
+use serde_json::json;
+use standby_api::names;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
     Authority, Issued, PkiError, Renewal, Subject, extra_names, write_times,
 };
-use standby_operator_core::resources::{backup, ca_rotation, secret};
+use standby_operator_core::resources::{backup, ca_rotation, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::info;
 
 pub use super::authority::Revocation;
 use super::authority::{self, Ca, create, get, is_left_over};
-use super::objects::apply_over;
+use super::objects::{apply_over, delete_own};
 use super::{StepError, adopt, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
@@ -137,6 +140,13 @@ pub async fn ensure_all(
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     outcome.check(feed_revoked);
+    outcome.check(track_users(context, cluster).await);
+    for user in cluster.user_names() {
+        let own = user_leaf(context, cluster, &authority, user).await;
+        if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, own) {
+            outcome.record(&secret, issued);
+        }
+    }
     let mut all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = &stored {
         if let Some(written_at) = outcome.written_at
@@ -196,6 +206,11 @@ pub async fn renew(
         None
     };
     let mut outcome = leaves(context, cluster, &authority, feed.as_ref(), &with_secret).await;
+    for user in cluster.user_names() {
+        if exists(secret::user_name(&cluster.name, user)).await? {
+            outcome.check(user_leaf(context, cluster, &authority, user).await);
+        }
+    }
     for site in cluster.sites.listed() {
         if let Some(feed) = &feed
             && exists(site_secret_name(&cluster.name, &site.name)).await?
@@ -304,6 +319,50 @@ async fn node_leaf(
         Ok(node)
     };
     ensure_secret(context, cluster, &secret::node_name(pod), renewal, issue).await
+}
+
+/// Deletes the Secrets of removed users, and records the current users before they get theirs. The
+/// operator may not list Secrets, so only that record tells a new leader which exist.
+async fn track_users(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
+    if cluster.users.is_none() {
+        return Ok(());
+    }
+    let name = secret::operator_name(&cluster.name);
+    let found = get(context, &cluster.namespace, &name).await?;
+    let Some(own) = found.filter(|found| meta::is_own(cluster, &found.metadata)) else {
+        return Ok(());
+    };
+    let recorded = own.annotations().get(names::ANNOTATION_USERS);
+    let recorded = Vec::from_iter(recorded.iter().flat_map(|all| all.split_terminator(',')));
+    let current = Vec::from_iter(cluster.user_names());
+    if recorded == current {
+        return Ok(());
+    }
+    for user in recorded.iter().filter(|user| !current.contains(user)) {
+        delete_own::<Secret>(context, cluster, &secret::user_name(&cluster.name, user)).await?;
+    }
+    let annotations = json!({names::ANNOTATION_USERS: current.join(",")});
+    let metadata = json!({"uid": own.uid(), "annotations": annotations});
+    Ok(adopt::patch::<Secret>(context, cluster, "annotate", &name, metadata).await?)
+}
+
+async fn user_leaf(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    authority: &Authority,
+    user: &str,
+) -> Result<(Secret, bool), StepError> {
+    let name = secret::user_name(&cluster.name, user);
+    let build = |issued: &Issued| secret::user(cluster, user, issued);
+    leaf(
+        context,
+        cluster,
+        authority,
+        &name,
+        &Subject::User(user),
+        build,
+    )
+    .await
 }
 
 async fn site_leaf(

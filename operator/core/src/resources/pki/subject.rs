@@ -23,6 +23,8 @@ pub const SAN_ARCHIVER: &str = "archiver.standby.dev";
 pub const SAN_MIRROR: &str = "mirror.standby.dev";
 /// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
 pub const SAN_FEED: &str = "feed.standby.dev";
+/// Follows a user's name in its SAN, so that no user can take another holder's.
+const SAN_USER_SUFFIX: &str = ".user.standby.dev";
 
 /// The holder of a certificate, which determines its names and key usages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +55,8 @@ pub enum Subject<'a> {
     Site(&'a str),
     /// An application.
     Client,
+    /// The declared etcd user with this name.
+    User(&'a str),
     /// The operator, as a client of the nodes.
     Operator,
     /// The archiver's control port. It is no client certificate, so it opens no port of a node.
@@ -88,11 +92,19 @@ impl<'a> Subject<'a> {
             | Self::Operator
             | Self::Mirror
             | Self::Archiver => limits::CERTIFICATE_VALID_DAYS,
-            Self::Client | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
+            Self::Client | Self::User(_) | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
     }
 
-    /// The DNS names in the certificate; the first is its common name.
+    /// The common name, which etcd takes as the name of a user.
+    pub(super) fn common_name(&self) -> String {
+        match self {
+            Self::User(name) => (*name).to_owned(),
+            _ => self.names().swap_remove(0),
+        }
+    }
+
+    /// The DNS names in the certificate.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
         match self {
@@ -127,6 +139,7 @@ impl<'a> Subject<'a> {
             Self::Feed => vec![SAN_FEED.to_owned()],
             Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
             Self::Client => vec![SAN_CLIENT.to_owned()],
+            Self::User(name) => vec![format!("{name}{SAN_USER_SUFFIX}")],
             Self::Operator => vec![SAN_OPERATOR.to_owned()],
             Self::Archiver => vec![SAN_ARCHIVER.to_owned()],
             Self::Mirror => vec![SAN_MIRROR.to_owned()],
@@ -139,6 +152,7 @@ impl<'a> Subject<'a> {
             Self::Feed => "feed",
             Self::Site(_) => "site",
             Self::Client => "client",
+            Self::User(_) => "user",
             Self::Operator => "operator",
             Self::Archiver => "archiver",
             Self::Mirror => "mirror",
@@ -154,7 +168,7 @@ impl<'a> Subject<'a> {
                 ]
             }
             Self::Feed | Self::Archiver => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            Self::Client | Self::Operator | Self::Site(_) => {
+            Self::Client | Self::User(_) | Self::Operator | Self::Site(_) => {
                 vec![ExtendedKeyUsagePurpose::ClientAuth]
             }
         }

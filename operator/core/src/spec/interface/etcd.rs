@@ -112,9 +112,9 @@ fn tenant_quota(
 ) -> Option<u64> {
     let given = etcd.tenant_quota.as_ref()?;
     let field = "spec.etcd.tenantQuota";
-    if etcd.auth.is_none() || retention_ms.is_none_or(|ms| ms == 0) {
-        let problem = "needs etcd.auth, which tells tenants apart, and an etcd.autoCompactionRetention above 0s, \
-                       which frees what they delete";
+    if retention_ms.is_none_or(|ms| ms == 0) {
+        let problem =
+            "needs an etcd.autoCompactionRetention above 0s, which frees what tenants delete";
         errors.push(Invalid::field(field, problem));
         return None;
     }
@@ -126,6 +126,10 @@ fn tenant_quota(
         given,
         errors,
     )
+}
+
+pub(in crate::spec) fn leaves_compaction_to_clients(etcd: &EtcdOptions) -> bool {
+    compaction(etcd, &mut Vec::new()).0 == Some(0)
 }
 
 /// The history to keep, in milliseconds or in revisions.

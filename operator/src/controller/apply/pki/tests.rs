@@ -2,9 +2,12 @@ use http::Method;
 use jiff::SignedDuration;
 use kube::ResourceExt;
 use serde_json::json;
+use standby_operator_core::spec::users::Users;
 
 use super::*;
-use crate::test_support::{cluster, context, failure, key, serve, serve_echo};
+use crate::test_support::{
+    cluster, context, failure, key, labeled, names_in, serve, serve_echo, storing_context,
+};
 
 /// A recently deleted cluster with the same name, and `deletionPolicy: Delete`.
 fn earlier() -> ValidatedCluster {
@@ -154,4 +157,28 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     assert_eq!(feed.renewal(&node, &Subject::Feed, now), None);
     assert_eq!(site.name_any(), "db-site-b");
     assert_eq!(feed.renewal(&site, &Subject::Site("b"), now), None);
+}
+
+#[tokio::test]
+async fn only_a_list_deletes_the_secrets_of_removed_users_and_no_foreign_one() {
+    let mut operator = labeled("db");
+    operator["metadata"]["annotations"] = json!({names::ANNOTATION_USERS: "gone,kept,taken"});
+    let (context, store) = storing_context(&[
+        ("secrets/db-operator-tls", operator),
+        ("secrets/db-user-gone", labeled("db")),
+        ("secrets/db-user-kept", labeled("db")),
+        ("secrets/db-user-taken", labeled("other")),
+    ]);
+    let mut cluster = cluster();
+    track_users(&context, &cluster).await.expect("no error");
+    assert_eq!(names_in(&store).len(), 4);
+
+    let list = serde_json::from_value(json!([{"name": "kept"}, {"name": "new"}])).expect("users");
+    cluster.users = Some(Arc::new(Users { id: 1, list }));
+    track_users(&context, &cluster).await.expect("no error");
+    let left = ["secrets/db-user-kept", "secrets/db-user-taken"];
+    assert_eq!(names_in(&store)[1..], left);
+    let operator = store.lock()["secrets/db-operator-tls"].clone();
+    let recorded = &operator["metadata"]["annotations"][names::ANNOTATION_USERS];
+    assert_eq!(recorded, "kept,new");
 }
