@@ -165,9 +165,12 @@ spec:
     maxRequestSize: 1.5Mi
     maxTxnOps: 128
     # Users and roles; see docs/authentication.md. Default: every client has full access.
+    # users:
+    #   - {name: shop, readWrite: [/shop/], read: [/config/]}
+    #   - {name: kube, kubeApiserverPrefix: /registry}
     # auth:
     #   rootPasswordSecret: {name: db-root, key: password}
-    # What each user without the root role may store; see docs/shared-store.md. It needs auth. Default: no limit.
+    # What each user without the root role may store; see docs/shared-store.md. It needs users or auth. Default: no limit.
     # tenantQuota: 400Mi
   # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
   # feed:

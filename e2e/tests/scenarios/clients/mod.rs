@@ -8,6 +8,7 @@ pub mod clients_partitioned;
 pub mod cluster_chart;
 pub mod cluster_chart_upgrades;
 pub mod connect;
+pub mod declared_users;
 pub mod dual_stack;
 pub mod ha_failover;
 pub mod ha_service;
