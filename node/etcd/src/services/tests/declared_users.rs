@@ -46,7 +46,7 @@ impl Fixture {
         self.node.maintain_users(&self.push_users(names)).await
     }
 
-    async fn put_as(&self, name: &str, key: &str) -> Result<(), Code> {
+    async fn put_by(&self, name: &str, key: &str) -> Result<(), Code> {
         let written = self.kv().put(by(name, put(key, "v"))).await;
         written.map(drop).map_err(|status| status.code())
     }
@@ -56,13 +56,13 @@ impl Fixture {
 async fn a_declared_user_never_has_more_than_its_prefix() {
     let f = Fixture::new();
     let list = f.push_users(&["shop"]);
-    assert_eq!(f.put_as("shop", "other").await, Err(Code::Unavailable));
-    assert_eq!(f.put_as(CLIENT, "other").await, Ok(()));
+    assert_eq!(f.put_by("shop", "other").await, Err(Code::Unavailable));
+    assert_eq!(f.put_by(CLIENT, "other").await, Ok(()));
 
     assert_eq!(f.node.maintain_users(&list).await.applied, list.id);
-    assert_eq!(f.put_as("shop", "shop/1").await, Ok(()));
-    assert_eq!(f.put_as("shop", "other").await, Err(Code::PermissionDenied));
-    assert_eq!(f.put_as(CLIENT, "other").await, Ok(()));
+    assert_eq!(f.put_by("shop", "shop/1").await, Ok(()));
+    assert_eq!(f.put_by("shop", "other").await, Err(Code::PermissionDenied));
+    assert_eq!(f.put_by(CLIENT, "other").await, Ok(()));
 
     let position = f.node.view().applied();
     let barriers = f.replication.barriers.load(Ordering::Relaxed);
@@ -123,7 +123,7 @@ async fn an_api_servers_compaction_succeeds_and_keeps_the_history() {
     let f = Fixture::new();
     f.declare(&["kube", "shop"]).await;
     for key in ["kube/1", "compact_rev_key"] {
-        assert_eq!(f.put_as("kube", key).await, Ok(()));
+        assert_eq!(f.put_by("kube", key).await, Ok(()));
     }
     let (revision, physical) = (f.node.view().current_revision(), false);
     let request = |name| by(name, CompactionRequest { revision, physical });
