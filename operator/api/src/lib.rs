@@ -29,7 +29,7 @@ mod view;
 mod zeo;
 
 pub use cluster::{
-    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, Failover,
+    Client, ClientCaSecret, Deletion, Detection, Durability, EtcdAuth, EtcdOptions, EtcdUser, Failover,
     FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance, MaintenanceWindow,
     Metadata, NetworkPolicyOptions, NetworkSource, PasswordSecret, Preference, Reads, Relay,
     RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions, ServiceTemplate,

@@ -26,6 +26,7 @@ mod shortage;
 mod site;
 mod stalls;
 mod storage;
+mod users;
 
 use standby_api::reasons::ConditionReason;
 use standby_api::{StandbyClusterStatus, names};
@@ -152,6 +153,7 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     problems.list.extend(inputs.planned(Aspect::Damage));
     problems.list.extend(nodes::slow(inputs));
     problems.list.extend(drift::differences(inputs));
+    problems.list.extend(users::difference(inputs));
     // These are the least urgent problems of their conditions.
     let minor = [ConditionReason::Repairing, ConditionReason::ReplicaSlow];
     (problems.list).sort_by_key(|problem| minor.contains(&problem.reason));

@@ -57,10 +57,12 @@ pub enum Change {
     MistypedCredentials,
     /// A volume of the pod template.
     MistypedConfigMap,
+    /// Adds a user, and removes any other.
+    Users,
 }
 
 impl Change {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -93,6 +95,7 @@ impl Change {
         MistypedStorageClass,
         MistypedCredentials,
         MistypedConfigMap,
+        Users,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -105,6 +108,9 @@ impl Change {
             MissingSecret => json!({"tls": {"clientCASecret": {"name": MISSING_SECRET}}}),
             NoTolerations => json!({"placement": {"tolerations": null}}),
             HigherTenantQuota => json!({"etcd": {"tenantQuota": "16Mi"}}),
+            Users => {
+                json!({"etcd": {"users": [{"name": "kube", "kubeApiserverPrefix": "/registry"}]}})
+            }
             MoreMemory => json!({"resources": {"limits": {"memory": "768Mi"}}}),
             TooLittleMemory => json!({"resources": {"limits": {"memory": "128Mi"}}}),
             HigherQuota => json!({"etcd": {"quota": "900Mi"}}),

@@ -78,6 +78,8 @@ pub(super) fn leaf_names(cluster: &ValidatedCluster, pods: &[String]) -> Vec<Str
             .iter()
             .map(|site| site_secret_name(&cluster.name, &site.name)),
     );
+    let users = cluster.user_names();
+    all.extend(users.map(|user| secret::user_name(&cluster.name, user)));
     if cluster.backups.archive.is_some() {
         all.push(secret::archiver_name(&cluster.name));
         all.push(site_secret_name(&cluster.name, backup::SITE));
