@@ -14,6 +14,29 @@ use crate::text::{escape, split_hex};
 pub const USAGE: &str = "/standby/usage";
 /// The path of a run of `top`, whose result is a [`crate::top::Report`].
 pub const TOP: &str = "/standby/top";
+/// The path that finds the revision of a time, which follows it as the query, in milliseconds since
+/// 1970. Its result is a [`Dated`].
+pub const REVISION: &str = "/standby/revision";
+
+/// The revision of a time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
+pub enum Dated {
+    /// The node has no record of that time.
+    Unknown,
+    /// A primary's clock went back across that time.
+    Ambiguous {
+        /// The first and the last revision that it may stand for.
+        candidates: [i64; 2],
+    },
+    /// The time is known.
+    Found {
+        /// The last revision that was surely written by then. It may have been compacted.
+        revision: i64,
+        /// Later revisions may have been written up to this long before the time.
+        doubt_ms: u64,
+    },
+}
 
 /// A line of a response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

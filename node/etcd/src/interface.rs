@@ -8,6 +8,7 @@ mod options;
 mod quota;
 pub(crate) mod retention;
 mod startup;
+mod times;
 mod unpack;
 
 use std::path::{Path, PathBuf};
@@ -46,7 +47,7 @@ type Log = Arc<dyn Replication<Outcome>>;
 /// The etcd interface of a node.
 pub struct Etcd {
     options: EtcdOptions,
-    /// The state's directory, where a compressed snapshot is unpacked.
+    /// The state's directory, which also holds its times and a snapshot that is being unpacked.
     dir: PathBuf,
     view: ReadView,
     hub: WatchHub,
@@ -88,6 +89,7 @@ impl Interface for Etcd {
             state.count_tenants()?;
         }
         let view = state.view();
+        times::load(&view, dir.path());
         let hub = WatchHub::new(view.current_revision());
         hub.limit(view.memory());
         state.set_event_sink(Arc::new(hub.clone()));
@@ -165,6 +167,7 @@ impl Interface for Etcd {
         tokio::spawn(watch_quota(node.clone(), Arc::clone(&host), follows_disk));
         let retention = self.options.retention(parts.standalone);
         tokio::spawn(compact(node.clone(), retention));
+        tokio::spawn(times::keep_saved(self.view.clone(), self.dir.clone()));
         let options = ServerOptions {
             watch_progress_interval_ms: self.options.watch_progress_interval_ms,
             registry: parts.registry,
@@ -189,6 +192,7 @@ impl Interface for Etcd {
             }
             let result = server.serve_with(endpoints, ha_port, shutdown).await;
             drop(reserved);
+            times::save_at_exit(&self.view, &self.dir).await;
             result
         })
     }

@@ -14,16 +14,21 @@ mod listing;
 
 use std::cmp::Ordering;
 use std::path::Path;
+use std::time::Duration;
 
+use bytes::Bytes;
+use jiff::Timestamp;
 use serde_json::json;
 use standby_core::texts::etcd::NO_SPACE_ALARM;
 use standby_diagnosis::client::Login;
+use standby_diagnosis::endpoint::{Dated, Message, REVISION};
 use standby_diagnosis::text::escape;
 use standby_zeo_transfer::Progress;
 
 use self::gateway::{Gateway, KeyValue, Status};
 use self::journal::{Change, Journal, Writer};
 use self::listing::Listing;
+use crate::limits::CLOCK_SKEW_MAX;
 use crate::report::Action;
 use crate::{Display, Error, Primary, Report, Result};
 
@@ -62,24 +67,41 @@ impl Keys {
 pub enum Source<P> {
     /// The cluster's own history, at this revision.
     Revision(i64),
+    /// The cluster's own history, at this time.
+    Time(Timestamp),
     /// The current state of another cluster.
     Copy(Etcd<P>),
 }
 
-impl<P: Primary> Source<P> {
-    /// Returns the client of the copy, if there is one, and the revision to read. `last` is the
-    /// cluster's current revision.
-    async fn resolve(self, keys: &Keys, last: i64) -> Result<(Option<Gateway<P>>, i64)> {
-        match self {
-            Self::Copy(Etcd { mut gateway, .. }) => {
-                let header = listing::header(&mut gateway, keys).await?;
-                Ok((Some(gateway), header.revision))
-            }
-            Self::Revision(revision) if (1..=last).contains(&revision) => Ok((None, revision)),
-            Self::Revision(revision) => Err(Error::Future(format!(
-                "revision {revision} does not exist: the last is {last}"
-            ))),
+/// The last revision that was surely written by `time`, and a warning if others may have been too.
+async fn revision_at(
+    gateway: &mut Gateway<impl Primary>,
+    time: Timestamp,
+) -> Result<(i64, Option<String>)> {
+    if time > Timestamp::now() + CLOCK_SKEW_MAX {
+        return Err(Error::Refused(format!("{time} is in the future")));
+    }
+    let path = format!("{REVISION}?{}", time.as_millisecond().max(0));
+    match gateway.send(&path, Bytes::new()).await {
+        Ok(Message::Result(Dated::Found { revision, doubt_ms })) => {
+            let doubt = Duration::from_millis(doubt_ms);
+            let warning = format!(
+                "{time} is known only roughly, so the earlier state was chosen: writes of the \
+                 {doubt:?} before it may be reverted too"
+            );
+            Ok((revision, (doubt_ms > 0).then_some(warning)))
         }
+        Ok(Message::Result(Dated::Ambiguous {
+            candidates: [first, last],
+        })) => Err(Error::Refused(format!(
+            "{time} is ambiguous, because a primary's clock went back; choose a --revision from \
+             {first} to {last}"
+        ))),
+        // A node of version 0.9.0 refuses the path.
+        Ok(_) | Err(Error::Refused(_)) => Err(Error::Gone(format!(
+            "the primary's history does not reach back to {time}"
+        ))),
+        Err(error) => Err(error),
     }
 }
 
@@ -171,13 +193,29 @@ impl<P: Primary> Etcd<P> {
             return Err(Error::Refused(why.to_owned()));
         }
         let now = listing::header(&mut self.gateway, keys).await?;
-        let (mut copy, target) = request.source.resolve(keys, now.revision).await?;
+        let last = now.revision;
+        let (mut copy, target, warning) = match request.source {
+            Source::Copy(Self { mut gateway, .. }) => {
+                let header = listing::header(&mut gateway, keys).await?;
+                (Some(gateway), header.revision, None)
+            }
+            Source::Time(time) => {
+                let (revision, warning) = revision_at(&mut self.gateway, time).await?;
+                (None, revision.min(last), warning)
+            }
+            Source::Revision(revision) if (1..=last).contains(&revision) => (None, revision, None),
+            Source::Revision(revision) => {
+                let why = format!("revision {revision} does not exist: the last is {last}");
+                return Err(Error::Future(why));
+            }
+        };
         let identity = self.identity.as_ref().unwrap_or(&now.cluster_id);
         let create = |path| Writer::create(path, identity);
         let mut writer = request.file.map(create).transpose()?;
         let mut report = Report {
             target: Some(target.to_string()),
             before: now.revision.to_string(),
+            warnings: Vec::from_iter(warning),
             ..Report::default()
         };
         let mut wanted = Listing::new(keys, target);

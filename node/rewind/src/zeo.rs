@@ -83,6 +83,13 @@ struct Run<P> {
     in_doubt: Option<InDoubt>,
 }
 
+/// The time, in whole milliseconds, just before the transaction `tid` was committed.
+pub fn time_before(tid: u64) -> jiff::Timestamp {
+    let time = jiff::SignedDuration::try_from_secs_f64(Tid(tid).to_unix()).unwrap_or_default();
+    let unix_ms = i64::try_from(time.as_millis() - 1).unwrap_or_default();
+    jiff::Timestamp::from_millisecond(unix_ms).unwrap_or_default()
+}
+
 /// Compares a cluster with `source`, and commits the difference if asked. The commit is atomic.
 pub async fn rewind<P: Primary>(
     cluster: Zeo<P>,

@@ -58,3 +58,12 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
 pub const SNAPSHOT_HELD_RECORDS_MAX: usize = 32_768;
 /// A chunk ends once those records reach this size. Both sides read them to compare a digest.
 pub const SNAPSHOT_HELD_BYTES: usize = 16 * 1024 * 1024;
+/// Maximum number of spans in the timeline. After a day of constant writes, a span then lasts less than
+/// a hundredth of its age.
+pub const TIMELINE_SPANS_MAX: usize = 4_096;
+/// A clock that went back by more than this makes a time ambiguous, as it does in the archive.
+pub const TIMELINE_CLOCKS_AGREE_MS: u64 = 5_000;
+/// Interval at which a changed timeline is saved. A crash can lose the times of that long.
+pub const TIMELINE_SAVE_MS: u64 = 60_000;
+/// How long an exit waits for the timeline to be saved.
+pub const TIMELINE_SAVE_AT_EXIT_MS: u64 = 1_000;

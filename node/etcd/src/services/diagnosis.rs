@@ -1,5 +1,5 @@
-//! The HTTP endpoints behind `kubectl standby usage` and `top`. Any node answers for itself. They
-//! write nothing, so they work at the quota, and they stop when their client disconnects.
+//! The HTTP endpoints behind `kubectl standby usage`, `top` and `rewind`. Any node answers for itself.
+//! They write nothing, so they work at the quota, and they stop when their client disconnects.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
 use serde::Serialize;
-use standby_diagnosis::endpoint::{Message, Progress, Query, TOP, USAGE};
+use standby_diagnosis::endpoint::{Message, Progress, Query, REVISION, TOP, USAGE};
 use standby_diagnosis::limits::{PROGRESS_INTERVAL, ROWS_MAX};
 use standby_diagnosis::top::{Holding, Report, Top};
 use standby_diagnosis::usage::Usage;
@@ -25,7 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Code;
 use tonic::body::Body;
 
-use super::guard::{Credentials, root_role};
+use super::guard::{Credentials, any_user, root_role};
 use super::node::Node;
 use crate::auth::Access;
 use crate::blocking::run_blocking;
@@ -72,7 +72,7 @@ impl<R> Clone for DiagnosisService<R> {
 
 /// Whether `path` is one of the endpoints.
 pub(crate) fn serves(path: &str) -> bool {
-    path == USAGE || path == TOP
+    [USAGE, TOP, REVISION].contains(&path)
 }
 
 impl<R: Replication<Outcome>> DiagnosisService<R> {
@@ -107,6 +107,9 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         if request.method() != Method::GET {
             return Err(Refusal::new(StatusCode::METHOD_NOT_ALLOWED, "use GET"));
         }
+        if request.uri().path() == REVISION {
+            return self.find_revision(request).await;
+        }
         let is_top = request.uri().path() == TOP;
         let query = Query::parse(request.uri().query().unwrap_or_default());
         let query = query.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, error))?;
@@ -120,6 +123,21 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
         } else {
             self.start_usage(query, caller, call.client().clone())
         }
+    }
+
+    /// Every user may ask, because each response shows the revision of its own time anyway.
+    async fn find_revision(self, request: Request<()>) -> Result<Body, Refusal> {
+        let Some(Ok(unix_ms)) = request.uri().query().map(str::parse) else {
+            let message = "the query must be a time in milliseconds since 1970";
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, message));
+        };
+        let (who, ()) = Credentials::split(tonic::Request::from_http(request));
+        let guard = self.node.guard();
+        let enforced = guard.await_enforced().await.map_err(EtcdError::from);
+        let checked = enforced.and_then(|_| Ok(guard.check(&who, any_user)?));
+        checked.map_err(|error| refusal(&error))?;
+        let dated = self.node.view().timeline().find(unix_ms);
+        Ok(Body::new(Full::new(line(&Message::Result(dated)))))
     }
 
     fn start_top(self, query: Query, caller: Option<Caller>) -> Result<Body, Refusal> {

@@ -125,6 +125,7 @@ impl EtcdState {
         );
         let outcome = match command {
             None => {
+                (self.shared.timeline.lock()).mark(self.head.revision, entry.unix_ms());
                 self.begin_history(entry, group)?;
                 Outcome::Opened
             }

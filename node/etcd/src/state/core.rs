@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use standby_core::Position;
 use standby_store::engine::{Engine, EngineSnapshot};
 
@@ -17,6 +17,7 @@ use super::pins::Pins;
 use super::record_cache::RecordCache;
 use super::records;
 use super::space::Space;
+use super::timeline::Timeline;
 use crate::auth::Published;
 use crate::error::EtcdError;
 use crate::memory::{Footprint, Memory};
@@ -99,6 +100,7 @@ pub(crate) struct Shared {
     pub auth: Published,
     /// Set if tenants have a quota. Never wait for `core` while holding it.
     pub ledger: OnceLock<SharedLedger>,
+    pub timeline: Mutex<Timeline>,
 }
 
 impl Shared {

@@ -31,6 +31,7 @@ mod responses;
 mod salvage;
 mod snapshot;
 mod space;
+mod timeline;
 mod tombstones;
 mod txn;
 mod usage;
@@ -44,7 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use prost::Message as _;
 use standby_core::{Entry, EntryKind, Position};
 use standby_interface::{MachineError, Rebase, SnapshotSource, StateMachine};
@@ -55,6 +56,7 @@ use self::core::{Core, Shared};
 use self::image::Image;
 use self::responses::Responses;
 use self::space::Space;
+pub(crate) use self::timeline::Timeline;
 pub(crate) use self::usage::UsageScan;
 use self::write::{Group, Head};
 use crate::auth::{AuthStore, Published};
@@ -162,6 +164,7 @@ impl EtcdState {
             history,
             auth: Published::default(),
             ledger: OnceLock::new(),
+            timeline: Mutex::default(),
         });
         shared.auth.set(&auth);
         shared.refresh_size();
@@ -307,6 +310,7 @@ impl EtcdState {
         self.head = head;
         self.auth = open::auth(&*self.shared.engine)?;
         self.rebuild_ledger(&core)?;
+        self.shared.timeline.lock().resume_at(head.revision);
         let memory = &self.shared.memory;
         memory.set_state(core.footprint(), head.is_fully_compacted());
         {

@@ -140,7 +140,12 @@ impl<P: Primary> Gateway<P> {
 
     /// Calls a path below `/v3/`. The request must be safe to repeat.
     pub async fn call<T: DeserializeOwned>(&mut self, path: &str, request: &Value) -> Result<T> {
-        let body = Bytes::from(request.to_string());
+        self.send(&format!("/v3/{path}"), request.to_string().into())
+            .await
+    }
+
+    /// Sends a request, which is a GET if it has no body.
+    pub async fn send<T: DeserializeOwned>(&mut self, path: &str, body: Bytes) -> Result<T> {
         let mut outage = Outage::new(self.is_quiet);
         loop {
             match self.attempt(path, body.clone()).await {
@@ -162,7 +167,7 @@ impl<P: Primary> Gateway<P> {
             Some(session) if !session.is_spent && !session.requests.is_closed() => session,
             _ => self.open().await?,
         };
-        self.session.insert(session).post(path, body).await
+        self.session.insert(session).send(path, body).await
     }
 
     async fn open(&mut self) -> Result<Session> {
@@ -180,7 +185,7 @@ impl<P: Primary> Gateway<P> {
         };
         if let Some(Login { user, password }) = &self.login {
             let body = json!({"name": user, "password": password}).to_string();
-            session.token = match session.post("auth/authenticate", body.into()).await {
+            session.token = match session.send("/v3/auth/authenticate", body.into()).await {
                 Ok(Authenticated { token }) => Some(token),
                 Err(Error::Failed(why)) if why.contains(texts::AUTH_NOT_ENABLED) => None,
                 Err(error) => return Err(error),
@@ -191,8 +196,11 @@ impl<P: Primary> Gateway<P> {
 }
 
 impl Session {
-    async fn post<T: DeserializeOwned>(&mut self, path: &str, body: Bytes) -> Result<T> {
-        let mut request = Request::post(format!("/v3/{path}"))
+    async fn send<T: DeserializeOwned>(&mut self, path: &str, body: Bytes) -> Result<T> {
+        let method = if body.is_empty() { "GET" } else { "POST" };
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
             .header(header::HOST, "localhost")
             .header(header::CONTENT_TYPE, "application/json");
         if let Some(token) = &self.token {
@@ -237,7 +245,7 @@ async fn in_time<T>(step: impl Future<Output = hyper::Result<T>>) -> Result<T> {
 /// Classifies an error response by its message, as etcd's clients do, because the codes are ambiguous.
 fn failure(status: StatusCode, body: &[u8]) -> Error {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let message = body["message"].as_str();
+    let message = body["message"].as_str().or(body["error"].as_str());
     let text = message.map_or_else(|| format!("the node answered {status}"), str::to_owned);
     let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
     if status == StatusCode::NOT_FOUND {

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use etcd_client::{
     Client, ConnectOptions, DeleteOptions, EventType, GetOptions, Permission, PutOptions, Txn,
     TxnOp, WatchOptions, WatchStream,
 };
+use jiff::Timestamp;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use standby_diagnosis::client::Login;
@@ -18,7 +20,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::mirror;
-use crate::support::{SMALL_SEGMENTS, binary, start, start_with};
+use crate::support::{SMALL_SEGMENTS, binary, catch_up, start, start_with};
 
 const PREFIX: &[u8] = b"/a\xff";
 /// The keys just before and after the prefix.
@@ -608,4 +610,43 @@ async fn a_tenant_rewinds_only_its_prefix_over_mutual_tls() {
         .await
         .expect("undo");
     assert_eq!(values(&mut root).await.0, before);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_time_is_found_after_a_failover_and_a_restart_until_it_is_compacted() {
+    let before_start = Timestamp::now();
+    let mut cluster = start(2).await;
+    let mut client = cluster.client(0).await.expect("connect");
+    let rng = &mut StdRng::seed_from_u64(1);
+    scramble(&mut client, rng).await;
+    let (wanted, target) = values(&mut client).await;
+    // A clock entry dates the writes of the next 100 ms.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let time = Timestamp::now();
+    scramble(&mut client, rng).await;
+
+    // Node 1 applies the writes as a standby, and then has their times only from its file.
+    catch_up(&cluster, 1).await;
+    cluster.terminate(1).expect("the node is running");
+    cluster.wait_for_exit(1).expect("exit");
+    cluster.start_node(1).await.expect("restart");
+    catch_up(&cluster, 1).await;
+    let mut plugin = Plugin::of(&cluster, None);
+    plugin.link.fail_over(&mut cluster).await;
+    let mut client = cluster.client(1).await.expect("connect");
+    let mut rewind = async |time| {
+        let keys = Keys::Prefix(PREFIX.into());
+        plugin.run(keys, Source::Time(time), false).await
+    };
+    let report = rewind(time).await.expect("rewind");
+    assert_eq!(report.target, Some(target.to_string()));
+    assert_eq!(report.warnings, [""; 0]);
+    let (found, last) = values(&mut client).await;
+    assert_eq!(found, wanted);
+
+    assert_fails(rewind(before_start).await, "Gone", "does not reach back");
+    let tomorrow = time + Duration::from_hours(24);
+    assert_fails(rewind(tomorrow).await, "Refused", "in the future");
+    client.compact(last, None).await.expect("compact");
+    assert_fails(rewind(time).await, "Gone", "");
 }
