@@ -2,6 +2,7 @@
 //! in [`standby_archive`] and [`standby_mirror`].
 
 pub(crate) mod archiver;
+pub(crate) mod archives;
 pub(crate) mod list;
 pub(crate) mod mirror;
 pub(crate) mod outcome;
@@ -88,9 +89,11 @@ async fn open_source(
     new_id: Option<&str>,
     interface: &str,
     require_encryption: bool,
-) -> Result<(Archive, Cluster)> {
+) -> Result<(Archive, Option<Cluster>)> {
     let (mut archive, cluster) = standby_archive::find_source(store, source_id, new_id).await?;
-    archive.check_interface(&cluster, interface)?;
+    if let Some(cluster) = &cluster {
+        archive.check_interface(cluster, interface)?;
+    }
     if require_encryption {
         archive.require_encryption();
     }

@@ -268,6 +268,8 @@ pub const ARCHIVE_IDLE_INTERVALS: u32 = 6;
 pub const ARCHIVE_LIST_EVERY_MS: u64 = 3_600_000;
 /// Timeout for an archiver's search for other archives at its URL.
 pub const ARCHIVE_UNRELATED_MS: u64 = 10_000;
+/// Timeout for listing the archives that a cluster descends from. A week of log takes 60 requests.
+pub const ARCHIVE_PREDECESSORS_MS: u64 = 120_000;
 /// An archiver's initial backoff after a failure.
 pub const ARCHIVE_RETRY_MIN_MS: u64 = 50;
 /// Its maximum backoff.

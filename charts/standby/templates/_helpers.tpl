@@ -103,10 +103,10 @@ annotations:
      for new objects. An API server that enforces owner reference permissions, as OpenShift's does,
      also requires delete to adopt an object, for example after a restore. */}}
 {{- define "standby.rules" -}}
-# Read clusters, and keep a finalizer on them until their volumes are released.
+# Read clusters, keep a finalizer on them until their volumes are released, and delete expired scratch copies.
 - apiGroups: [standby.dev]
   resources: [standbyclusters]
-  verbs: [get, list, watch, patch]
+  verbs: [get, list, watch, patch, delete]
 # Write the status.
 - apiGroups: [standby.dev]
   resources: [standbyclusters/status]

@@ -3,6 +3,7 @@
 
 mod audit;
 mod listing;
+mod removal;
 mod restores;
 
 use bytes::Bytes;
@@ -144,21 +145,40 @@ impl Archive {
         bytes.map(|bytes| record::decode(name, &bytes)).transpose()
     }
 
+    fn cluster_name(&self) -> String {
+        format!("{}/{}", self.cluster_id, names::CLUSTER)
+    }
+
     /// The record that describes the archive; `None` if there is no archive.
     pub async fn cluster(&self) -> Result<Option<Cluster>> {
-        self.get_record(&format!("{}/{}", self.cluster_id, names::CLUSTER))
-            .await
+        self.get_record(&self.cluster_name()).await
     }
 
     /// Creates the archive or writes its damaged record again, or checks that it is of the same interface.
     pub async fn create(&self, cluster: &Cluster) -> Result<()> {
         match self.cluster().await {
             Ok(Some(existing)) => self.check_interface(&existing, &cluster.interface),
+            Ok(None) => self.put_record(&self.cluster_name(), cluster).await,
             Err(error) if error.reason != ARCHIVE_DAMAGED => Err(error),
-            Ok(None) | Err(_) => {
-                let name = format!("{}/{}", self.cluster_id, names::CLUSTER);
-                self.put_record(&name, cluster).await
+            Err(_) => {
+                self.overwrite_record(cluster).await;
+                Ok(())
             }
+        }
+    }
+
+    /// Writes the archive's record again as it is. It would otherwise be the only object that outlives
+    /// the retention, and that a bucket's rule for old objects moves or deletes.
+    pub async fn renew(&self) {
+        if let Ok(Some(existing)) = self.cluster().await {
+            self.overwrite_record(&existing).await;
+        }
+    }
+
+    /// A bucket may forbid this, and backups and restores work without a readable record.
+    async fn overwrite_record(&self, cluster: &Cluster) {
+        if let Err(error) = self.put_record(&self.cluster_name(), cluster).await {
+            tracing::debug!(%error, "the archive's record stays as it is");
         }
     }
 

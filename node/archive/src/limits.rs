@@ -51,3 +51,8 @@ pub const SMALL_REQUESTS_IN_FLIGHT_MAX: usize = 8;
 pub const DOWNLOAD_BYTES: u64 = 16 << 20;
 /// Interval between a restore's progress messages.
 pub const PROGRESS_EVERY_MS: u64 = 5_000;
+/// Maximum number of restores that are followed back from an archive.
+pub const PREDECESSORS_MAX: usize = 10;
+/// An archive that was written more recently may belong to a cluster in another Kubernetes. An idle
+/// archiver with the default interval writes every minute.
+pub const ABANDONED_AFTER_MS: u64 = 600_000;

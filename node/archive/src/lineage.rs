@@ -57,13 +57,14 @@ impl Lineage {
     }
 
     /// Returns the `named` archive, or else the only one that no other supersedes. If there are several,
-    /// it fails instead of guessing. `new_id` is the ID that the restored cluster gets.
+    /// it fails instead of guessing. `new_id` is the ID that the restored cluster gets. The archive's
+    /// record may be unreadable.
     pub fn source(
         &self,
         named: Option<&str>,
         new_id: Option<&str>,
         url: &str,
-    ) -> Result<&(String, Cluster)> {
+    ) -> Result<(&str, Option<&Cluster>)> {
         let Clusters { intact, damaged } = &self.clusters;
         if let Some((id, _)) = intact.iter().find(|(id, _)| Some(id.as_str()) == new_id)
             && named.is_none_or(|named| named == id)
@@ -78,13 +79,17 @@ impl Lineage {
             Some(named) => named == id,
             None => !self.is_superseded(id),
         };
-        if let Some((id, error)) = damaged.iter().find(|(id, _)| is_candidate(id)) {
-            let message = format!("{error}; to restore another cluster than {id}, {CHOOSE}");
+        let candidates: Vec<_> = intact.iter().filter(|(id, _)| is_candidate(id)).collect();
+        let mut without_record = damaged.iter().filter(|(id, _)| is_candidate(id));
+        if let Some((id, error)) = without_record.next() {
+            if candidates.is_empty() && without_record.next().is_none() {
+                return Ok((id, None));
+            }
+            let message = format!("{error}, so it is unknown whether {id} is the newest; {CHOOSE}");
             return Err(Error::new(error.reason, message));
         }
-        let candidates: Vec<_> = intact.iter().filter(|(id, _)| is_candidate(id)).collect();
         let (reason, what) = match (named, &candidates[..]) {
-            (_, [only]) => return Ok(only),
+            (_, [(id, cluster)]) => return Ok((id, Some(cluster))),
             _ if intact.is_empty() => (ARCHIVE_NOT_FOUND, "no archive".to_owned()),
             (Some(id), _) => {
                 let listed = self.list(intact.iter());

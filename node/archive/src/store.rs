@@ -19,7 +19,8 @@ use futures::{Stream, StreamExt as _, TryStreamExt as _, future};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use standby_control::archive::{
-    ACCESS_DENIED, BUCKET_NOT_FOUND, INVALID_SNAPSHOT, STORE_UNREACHABLE, VOLUME_ERROR,
+    ACCESS_DENIED, ARCHIVE_DAMAGED, BUCKET_NOT_FOUND, INVALID_SNAPSHOT, STORE_UNREACHABLE,
+    VOLUME_ERROR,
 };
 
 use self::directory::Found;
@@ -29,6 +30,9 @@ pub use self::tls::trusting;
 use crate::error::{Error, Result};
 use crate::format::Keys;
 use crate::limits::DOWNLOAD_BYTES;
+
+/// The error codes of S3 and Azure for an object that a lifecycle rule has moved to an offline tier.
+const OFFLINE_TIER_CODES: [&str; 3] = ["InvalidObjectState", "BlobArchived", "BlobBeingRehydrated"];
 
 /// An object in a listing.
 #[derive(Clone, Debug)]
@@ -108,6 +112,20 @@ impl Store {
         })
     }
 
+    /// The store whose URL is this one's with the directory `name`.
+    pub fn below(&self, name: &str) -> Result<Self> {
+        Ok(Self {
+            prefix: self.path(name)?,
+            url: format!("{}/{name}", self.url).into(),
+            ..self.clone()
+        })
+    }
+
+    /// The names of the directories at the URL.
+    pub async fn dirs(&self) -> Result<Vec<String>> {
+        Ok(self.list_dir("").await?.dirs)
+    }
+
     /// Where the objects below `name` are, if the store is a directory.
     pub fn local_dir(&self, name: &str) -> Option<PathBuf> {
         Some(self.root.as_ref()?.join(self.path(name).ok()?.as_ref()))
@@ -135,6 +153,10 @@ impl Store {
             Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
         ) {
             (STORE_UNREACHABLE, "the volume is full")
+        } else if has_any(&OFFLINE_TIER_CODES) {
+            // Only this object is at fault, and it is usable again once it is rehydrated (B8).
+            let what = "it is in an offline storage tier, such as Archive or Glacier";
+            (ARCHIVE_DAMAGED, what)
         } else if matches!(error, PermissionDenied { .. } | Unauthenticated { .. })
             || has_any(&["status code: 401", "status code: 403", "Permission denied"])
         {

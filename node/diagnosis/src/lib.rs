@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod archives;
 pub mod client;
 pub mod endpoint;
 mod groups;

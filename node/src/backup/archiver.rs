@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use standby_archive::retention::Now;
-use standby_archive::{Archive, Cursor, Error, Progress, Result, Stamp, SteadyClock};
+use standby_archive::{Archive, Cursor, Error, Progress, Range, Result, Stamp, SteadyClock};
 use standby_core::Backoff;
 use standby_core::feed::Source;
 use tokio::sync::{Notify, watch};
@@ -68,6 +68,8 @@ struct State {
     is_tip_due: bool,
     /// The other archives at the URL that this cluster does not descend from.
     unrelated: Vec<String>,
+    /// The archives at the URL that it does descend from, newest first.
+    predecessors: Vec<(String, Vec<Range>)>,
 }
 
 /// The process's [`SteadyClock`].

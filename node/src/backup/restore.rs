@@ -25,8 +25,8 @@ use crate::replication::unix_ms;
 
 /// The downloaded etcd snapshot, in the data directory.
 const SNAPSHOT_FILE: &str = "snapshot.download";
-/// The start of 2026, from which the jump after an import grows. A snapshot has no time.
-const IMPORT_ORIGIN_MS: u64 = 1_767_225_600_000;
+/// The start of 2026, from which the jump grows if it is unknown when the source began.
+const JUMP_ORIGIN_MS: u64 = 1_767_225_600_000;
 
 /// What a state was filled from.
 struct Filled {
@@ -206,7 +206,7 @@ async fn copy_running(
         cluster_id: None,
         description: copied.description,
         warnings: copied.warnings,
-        jump: target::jump(&Catalog::default(), IMPORT_ORIGIN_MS, unix_ms()),
+        jump: target::jump(&Catalog::default(), JUMP_ORIGIN_MS, unix_ms()),
     };
     Ok((machine, filled))
 }
@@ -242,6 +242,6 @@ async fn import<I: Interface>(
         cluster_id: None,
         description: format!("the etcd snapshot {path}"),
         warnings: String::new(),
-        jump: target::jump(&Catalog::default(), IMPORT_ORIGIN_MS, unix_ms()),
+        jump: target::jump(&Catalog::default(), JUMP_ORIGIN_MS, unix_ms()),
     })
 }

@@ -1,4 +1,4 @@
-//! The commands `archive`, `restore`, `verify`, `backups` and `mirror`.
+//! The commands `archive`, `restore`, `verify`, `backups`, `archives` and `mirror`.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -8,7 +8,7 @@ use clap::Subcommand;
 use standby_archive::Result;
 
 use crate::backup::outcome::Outcome;
-use crate::backup::{archiver, list, mirror, restore, verify};
+use crate::backup::{archiver, archives, list, mirror, restore, verify};
 
 /// A command that copies data to or from an archive or another etcd.
 #[derive(Debug, Subcommand)]
@@ -21,6 +21,9 @@ pub enum Command {
     Verify(verify::Options),
     /// List the archives at a URL, with their base backups and restorable ranges.
     Backups(list::Options),
+    /// For the plugin, list the archives in the directories of a URL, or delete one.
+    #[command(hide = true)]
+    Archives(archives::Options),
     /// Keep a cluster in step with a running etcd, and cut over when the operator requests it.
     Mirror(mirror::Options),
 }
@@ -38,6 +41,7 @@ impl Command {
             }
             Self::Mirror(options) => report(mirror::run(options), None),
             Self::Backups(options) => report(list::run(&options), None),
+            Self::Archives(options) => report(archives::run(&options), None),
         }
     }
 }

@@ -5,6 +5,7 @@
 )]
 
 mod bootstrap;
+mod scratch;
 mod status;
 
 use std::collections::BTreeMap;
@@ -15,7 +16,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::bootstrap::{Bootstrap, EtcdSnapshot, Restore, RestoreTarget, Revisions};
-pub use self::status::{BackupStatus, BaseBackup, RestorableRange, RestoreFallback, Verification};
+pub use self::scratch::{ANNOTATION_EXPIRES_AT, LABEL_SCRATCH};
+pub use self::status::{
+    BackupStatus, BaseBackup, PredecessorRange, RestorableRange, RestoreFallback, Verification,
+};
 use crate::cluster::Resources;
 
 /// Condition: committed writes reach the archive in time, and it can be restored. It does not

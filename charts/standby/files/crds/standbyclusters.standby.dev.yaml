@@ -2100,6 +2100,35 @@ spec:
                     description: When a verification last succeeded.
                     format: date-time
                     type: string
+                  predecessors:
+                    description: The times that the archives of earlier clusters with this name add, newest first. This cluster was restored from them, directly or through others.
+                    items:
+                      description: A restorable period of an earlier cluster.
+                      properties:
+                        clusterId:
+                          description: The ID of that cluster.
+                          maxLength: 64
+                          type: string
+                        from:
+                          description: The earliest time.
+                          format: date-time
+                          type: string
+                        history:
+                          description: 0, or the epoch of the forced promotion that began this history.
+                          format: int64
+                          type: integer
+                        until:
+                          description: The latest time.
+                          format: date-time
+                          type: string
+                      required:
+                      - clusterId
+                      - from
+                      - history
+                      - until
+                      type: object
+                    maxItems: 20
+                    type: array
                   restorable:
                     description: The times to which the cluster can be restored, newest first. A gap in the archive or a forced promotion starts a new range.
                     items:

@@ -44,9 +44,10 @@ pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
         ids.retain(|id| Some(id.as_str()) == named);
     }
     let mut clusters = Clusters::default();
+    let mut unreadable = None;
     for id in ids {
         let archive = Archive::new(store.clone(), &id);
-        let missing = || Error::missing(&format!("{id}/{}", names::CLUSTER));
+        let missing = || Error::missing(&archive.cluster_name());
         match archive
             .cluster()
             .await
@@ -54,10 +55,19 @@ pub async fn clusters(store: &Store, named: Option<&str>) -> Result<Clusters> {
         {
             Ok(cluster) => clusters.intact.push((id, cluster)),
             Err(error) if error.reason != ARCHIVE_DAMAGED => return Err(error),
-            // The directory is not an archive.
-            Err(_) if archive.catalog().await?.bases().next().is_none() => {}
-            Err(error) => clusters.damaged.push((id, error)),
+            Err(error) => {
+                let catalog = archive.catalog().await?;
+                if catalog.bases().next().is_some() {
+                    clusters.damaged.push((id, error));
+                } else if catalog.damaged().next().is_some() {
+                    unreadable = Some(error);
+                }
+            }
         }
+    }
+    // An archive of which nothing can be read, as in an offline tier, must not hold up the others.
+    if let (Some(error), [], []) = (unreadable, &*clusters.intact, &*clusters.damaged) {
+        return Err(error);
     }
     clusters
         .intact

@@ -6,20 +6,21 @@ use std::time::Duration;
 use standby_control::archive::STORE_UNREACHABLE;
 
 use super::{Archive, clusters};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Range};
 use crate::error::{Error, Result};
 use crate::format::names;
 use crate::format::record::{Cluster, End};
-use crate::limits::RECORD_RESTORE_MS;
+use crate::limits::{PREDECESSORS_MAX, RECORD_RESTORE_MS};
 use crate::lineage::{self, Extent, Lineage};
 use crate::store::Store;
 
-/// Finds the archive to read. `source_id` names it, and `new_id` is the ID of the new cluster.
+/// Finds the archive to read. `source_id` names it, and `new_id` is the ID of the new cluster. The
+/// archive's record is returned if it can be read.
 pub async fn find_source(
     store: Store,
     source_id: Option<&str>,
     new_id: Option<&str>,
-) -> Result<(Archive, Cluster)> {
+) -> Result<(Archive, Option<Cluster>)> {
     let mut lineage = Lineage {
         clusters: clusters(&store, source_id).await?,
         extents: BTreeMap::new(),
@@ -35,7 +36,7 @@ pub async fn find_source(
         }
     }
     let (id, cluster) = lineage.source(source_id, new_id, &store.to_string())?;
-    Ok((Archive::new(store, id), cluster.clone()))
+    Ok((Archive::new(store, id), cluster.cloned()))
 }
 
 impl Archive {
@@ -48,7 +49,72 @@ impl Archive {
         Ok(lineage::unrelated(&clusters, own.collect()))
     }
 
-    fn restore_name(&self, successor: &str) -> String {
+    /// The archive `id` next to this one, with its record and its catalog, if it can be read.
+    async fn neighbor(&self, id: Option<String>) -> Result<Option<(Self, Cluster, Catalog)>> {
+        let Some(cluster_id) = id else {
+            return Ok(None);
+        };
+        let archive = Self {
+            cluster_id,
+            ..self.clone()
+        };
+        match archive.cluster().await {
+            Ok(Some(record)) => Ok(Some((archive.clone(), record, archive.catalog().await?))),
+            Err(error) if !error.is_unreadable() => Err(error),
+            Ok(None) | Err(_) => Ok(None),
+        }
+    }
+
+    /// The ID and the restorable ranges of `source`, which this archive's cluster was restored from,
+    /// then those of its source, and so on.
+    pub async fn predecessors(
+        &self,
+        mut source: Option<String>,
+    ) -> Result<Vec<(String, Vec<Range>)>> {
+        let mut found = Vec::new();
+        while found.len() < PREDECESSORS_MAX
+            && let Some((archive, record, catalog)) = self.neighbor(source).await?
+        {
+            found.push((archive.cluster_id, catalog.ranges()));
+            source = record.restored_from;
+        }
+        Ok(found)
+    }
+
+    /// The newest predecessor that began by `time_ms`, if this archive began later. `cluster` and
+    /// `catalog` are this archive's.
+    pub async fn predecessor_at(
+        &self,
+        cluster: &Cluster,
+        catalog: &Catalog,
+        time_ms: u64,
+    ) -> Result<Option<(Self, Cluster, Catalog)>> {
+        let has_begun = |catalog: &Catalog| {
+            catalog
+                .ranges()
+                .iter()
+                .any(|range| range.from_ms <= time_ms)
+        };
+        // A predecessor that kept running has other data for the times that retention has removed here.
+        let is_expired = cluster.created_unix_ms <= time_ms;
+        if is_expired || has_begun(catalog) {
+            return Ok(None);
+        }
+        let mut source = cluster.restored_from.clone();
+        for _ in 0..PREDECESSORS_MAX {
+            match self.neighbor(source).await? {
+                Some((_, record, catalog))
+                    if record.created_unix_ms > time_ms && !has_begun(&catalog) =>
+                {
+                    source = record.restored_from;
+                }
+                found => return Ok(found),
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn restore_name(&self, successor: &str) -> String {
         format!("{}/{}/{successor}", self.cluster_id, names::RESTORES)
     }
 

@@ -87,7 +87,7 @@ async fn a_deleted_base_does_not_return_through_an_empty_prefix_or_a_stray_objec
 }
 
 #[tokio::test]
-async fn an_archive_without_its_record_is_damaged_and_a_foreign_directory_is_ignored() {
+async fn an_archive_without_its_record_is_restored_and_a_foreign_directory_is_ignored() {
     let bucket = Bucket::new();
     let archive = bucket.open(&[]);
     put_base(&archive, 1).await;
@@ -98,11 +98,118 @@ async fn an_archive_without_its_record_is_damaged_and_a_foreign_directory_is_ign
         found.damaged,
         [("c".to_owned(), Error::missing("c/cluster"))]
     );
-    let error = find_source(archive.store.clone(), None, None)
-        .await
-        .err()
-        .unwrap();
-    assert_eq!(error.reason, ARCHIVE_DAMAGED);
+    let source = find_source(archive.store.clone(), None, None).await;
+    let (source, record) = source.unwrap();
+    assert_eq!((source.cluster_id(), record), ("c", None));
+}
+
+#[tokio::test]
+async fn an_archive_of_which_nothing_is_readable_is_an_error_only_if_it_is_alone() {
+    let bucket = Bucket::new();
+    let archive = bucket.open(&[]);
+    let id = put_base(&archive, 1).await.id;
+    let manifest = archive.base_record(FIRST, id, names::MANIFEST);
+    fs::write(bucket.path(&manifest), "torn").unwrap();
+    let error = clusters(archive.store(), None).await.unwrap_err();
+    assert_eq!(error, Error::missing("c/cluster"));
+    successor(&archive, "d", 2).await;
+    let source = find_source(archive.store.clone(), None, None).await;
+    assert_eq!(source.unwrap().0.cluster_id(), "d");
+}
+
+fn record(restored_from: Option<&str>) -> Cluster {
+    Cluster {
+        interface: "etcd".into(),
+        created_unix_ms: u64::MAX,
+        restored_from: restored_from.map(str::to_owned),
+    }
+}
+
+/// The archive of a cluster that was restored from `source`, with a base backup at `index`.
+async fn successor(source: &Archive, id: &str, index: u64) -> Archive {
+    let archive = Archive::new(source.store.clone(), id);
+    let created = record(Some(source.cluster_id()));
+    archive.create(&created).await.unwrap();
+    put_base(&archive, index).await;
+    let catalog = source.catalog().await.unwrap();
+    source.record_restore(id, &catalog).await.unwrap();
+    archive
+}
+
+/// The archives c, d and e, each restored from the one before.
+async fn chain(bucket: &Bucket) -> [Archive; 3] {
+    let first = bucket.open(&[]);
+    first.create(&record(None)).await.unwrap();
+    put_base(&first, 10).await;
+    put_logs(&first, 11..14).await;
+    let second = successor(&first, "d", 20).await;
+    let third = successor(&second, "e", 30).await;
+    [first, second, third]
+}
+
+#[tokio::test]
+async fn a_renewed_record_is_young_and_unchanged() {
+    let bucket = Bucket::new();
+    let archive = bucket.open(&[]);
+    archive.create(&record(Some("b"))).await.unwrap();
+    let path = bucket.path("c/cluster");
+    let old = std::time::SystemTime::UNIX_EPOCH;
+    fs::File::open(&path).unwrap().set_modified(old).unwrap();
+    archive.renew().await;
+    assert!(path.metadata().unwrap().modified().unwrap() > old);
+    assert_eq!(archive.cluster().await.unwrap(), Some(record(Some("b"))));
+}
+
+#[tokio::test]
+async fn a_time_chooses_among_the_predecessors() {
+    let bucket = Bucket::new();
+    let [.., newest] = chain(&bucket).await;
+    let own = record(Some("d"));
+    let listed = newest.predecessors(Some("d".into())).await.unwrap();
+    let [(second, later), (first, earlier)] = &listed[..] else {
+        panic!("{listed:?}");
+    };
+    assert_eq!([first, second], ["c", "d"]);
+    let catalog = newest.catalog().await.unwrap();
+    for (time_ms, expected) in [
+        (catalog.ranges()[0].from_ms, None),
+        (later[0].from_ms, Some("d")),
+        (later[0].from_ms - 1, Some("c")),
+        (earlier[0].from_ms - 1, None),
+    ] {
+        let found = newest.predecessor_at(&own, &catalog, time_ms).await;
+        let found = found.unwrap().map(|(archive, ..)| archive.cluster_id);
+        assert_eq!(found.as_deref(), expected, "{time_ms}");
+    }
+    let older = Cluster {
+        created_unix_ms: 0,
+        ..own
+    };
+    let expired = newest.predecessor_at(&older, &catalog, later[0].from_ms);
+    assert!(expired.await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_removal_spares_an_archive_in_use_a_link_and_foreign_objects() {
+    let bucket = Bucket::new();
+    let [first, second, third] = chain(&bucket).await;
+    let written_ms = first.catalog().await.unwrap().stored_ms;
+    let refusal = async |archive: &Archive, now_ms| archive.remove(now_ms).await.unwrap_err();
+    let (in_use, link) = (
+        refusal(&first, written_ms).await,
+        refusal(&second, u64::MAX).await,
+    );
+    assert!(in_use.message.contains("may still run"), "{in_use}");
+    assert!(link.message.ends_with("delete c first"), "{link}");
+
+    fs::write(bucket.path("d/notes"), "kept").unwrap();
+    first.remove(u64::MAX).await.unwrap();
+    second.remove(u64::MAX).await.unwrap();
+    assert!(!bucket.path("c").exists());
+    assert_eq!(fs::read_dir(bucket.path("d")).unwrap().count(), 1);
+    assert_eq!(third.catalog().await.unwrap().bases().count(), 1);
+    let missing = refusal(&first, u64::MAX).await;
+    assert!(missing.message.contains("holds no archive"), "{missing}");
 }
 
 #[tokio::test]

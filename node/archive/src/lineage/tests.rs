@@ -39,7 +39,7 @@ fn idle(sequence: u64) -> Catalog {
 
 fn chosen(lineage: &Lineage, named: Option<&str>) -> Result<String> {
     let source = lineage.source(named, Some("new"), "url");
-    source.map(|(id, _)| id.clone())
+    source.map(|(id, _)| id.to_owned())
 }
 
 #[track_caller]
@@ -114,6 +114,7 @@ fn an_archive_without_its_record_counts_unless_it_is_superseded() {
     assert_eq!(chosen(&lineage, None).unwrap(), "c");
     lineage.extents.get_mut("a").unwrap().end = idle(2).end();
     assert_refused(chosen(&lineage, None), error.reason, "a/cluster is missing");
+    assert_eq!(chosen(&lineage, Some("a")).unwrap(), "a");
 }
 
 #[test]

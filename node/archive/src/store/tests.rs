@@ -226,3 +226,24 @@ fn a_missing_workload_identity_is_named() {
         Some("EKS Pod Identity")
     );
 }
+
+#[test]
+fn an_object_in_an_offline_tier_is_unreadable_and_no_fault_of_the_credentials() {
+    let store = open(options("s3://bucket"), &AWS).unwrap();
+    let body = |status, code| format!("status code: {status}: <Error><Code>{code}</Code></Error>");
+    let path = String::new;
+    for error in [
+        object_store::Error::PermissionDenied {
+            path: path(),
+            source: body(403, "InvalidObjectState").into(),
+        },
+        object_store::Error::AlreadyExists {
+            path: path(),
+            source: body(409, "BlobArchived").into(),
+        },
+    ] {
+        let error = store.error("read", "c/cluster", &error);
+        let names_tier = error.message.contains("offline storage tier");
+        assert!(error.is_unreadable() && names_tier, "{error}");
+    }
+}

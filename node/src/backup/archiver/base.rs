@@ -127,6 +127,7 @@ impl Archiver {
         archive
             .create(&self.description(self.interface(source).await?))
             .await?;
+        archive.renew().await;
         let before = match head.filter(|head| head.history == info.history) {
             Some(head) => Some((head, self.compare(&archive, source, head).await?)),
             None => None,

@@ -86,6 +86,12 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
     // A failure of the source may be the consequence of another.
     let failures = state.failures.iter().flatten().chain(progress.unrepaired());
     let failure = failures.min_by_key(|error| error.reason == SOURCE_UNREACHABLE);
+    let predecessors = state.predecessors.iter().flat_map(|(id, ranges)| {
+        ranges.iter().rev().map(|earlier| v1::RestorableRange {
+            cluster_id: id.clone(),
+            ..range(earlier)
+        })
+    });
     v1::ArchiveReport {
         listed: progress.is_listed(),
         archived_index: progress
@@ -101,6 +107,7 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
         failure_message: failure.map_or_default(|error| error.message.clone()),
         damage: progress.damage().map_or_default(|error| error.message),
         unrelated_archives: state.unrelated.clone(),
+        predecessors: predecessors.take(ARCHIVE_REPORT_LIST_MAX).collect(),
         gap: progress.has_gap(),
         lag_bytes: state.lag_bytes,
         stored_bytes: catalog.bytes(),
@@ -115,6 +122,7 @@ fn range(range: &Range) -> v1::RestorableRange {
         until_unix_ms: range.until_ms,
         from_index: range.from.index.0,
         until_index: range.end.index.0,
+        cluster_id: String::new(),
     }
 }
 

@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout};
 
 use super::{Archiver, Task};
 use crate::limits::{
-    ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
-    ARCHIVE_UNRELATED_MS,
+    ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_PREDECESSORS_MS, ARCHIVE_RETRY_MAX_MS,
+    ARCHIVE_RETRY_MIN_MS, ARCHIVE_UNRELATED_MS,
 };
 use crate::permissions::restrict_directory;
 
@@ -42,6 +42,7 @@ impl Archiver {
             *listed_at = None;
             self.find_unrelated(&archive).await;
             self.list(&archive, audit).await?;
+            self.find_predecessors(&archive).await;
             self.clean(&archive, audit).await?;
             *listed_at = Some(Instant::now());
             return Ok(());
@@ -86,6 +87,16 @@ impl Archiver {
             Ok(Ok(ids)) => self.update(|state| state.unrelated = ids),
             Ok(Err(error)) => tracing::debug!(%error, "cannot look for other archives"),
             Err(_) => tracing::debug!("looking for other archives timed out"),
+        }
+    }
+
+    /// Lists the archives that this cluster descends from. A failure is only logged, as above.
+    async fn find_predecessors(&self, archive: &Archive) {
+        let found = archive.predecessors(self.options.restored_from.clone());
+        match timeout(Duration::from_millis(ARCHIVE_PREDECESSORS_MS), found).await {
+            Ok(Ok(found)) => self.update(|state| state.predecessors = found),
+            Ok(Err(error)) => tracing::debug!(%error, "cannot list the earlier archives"),
+            Err(_) => tracing::debug!("listing the earlier archives timed out"),
         }
     }
 

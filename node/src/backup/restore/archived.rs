@@ -9,7 +9,7 @@ use standby_core::{Epoch, Index};
 use standby_interface::{Interface, StateMachine as _};
 use standby_store::volume::Volume;
 
-use super::{Filled, Options, empty_state};
+use super::{Filled, JUMP_ORIGIN_MS, Options, empty_state};
 use crate::backup::state::describe_mark;
 use crate::backup::{open_source, standalone_archive_id, warnings};
 use crate::replication::unix_ms;
@@ -31,9 +31,18 @@ pub(super) async fn fill<I: Interface>(
     let new_id = options.cluster_id.as_deref();
     let store = Store::open(&options.store)?;
     let strict = options.requires_encryption();
-    let (archive, cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
+    let (mut archive, mut cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
+    let mut catalog = archive.catalog().await?;
+    // A history and a base backup belong to one archive.
+    if let (Some(time_ms), Some(own), None, None) =
+        (options.time, &cluster, options.history, options.base)
+        && let Some(earlier) = archive.predecessor_at(own, &catalog, time_ms).await?
+    {
+        (archive, cluster, catalog) = (earlier.0, Some(earlier.1), earlier.2);
+    }
+    let created_ms = cluster.map_or(JUMP_ORIGIN_MS, |cluster| cluster.created_unix_ms);
     let mut restorer = Restorer::<I> {
-        catalog: archive.catalog().await?,
+        catalog,
         archive,
         choice: Choice {
             history: options.history.map(Epoch),
@@ -82,7 +91,7 @@ pub(super) async fn fill<I: Interface>(
         cluster_id: Some(id.to_owned()),
         description: format!("the archive of the cluster {id}"),
         warnings: incomplete.unwrap_or_default() + &warnings(&catalog),
-        jump: target::jump(&catalog, cluster.created_unix_ms, unix_ms()),
+        jump: target::jump(&catalog, created_ms, unix_ms()),
     };
     Ok((machine, filled))
 }

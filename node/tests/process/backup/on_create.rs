@@ -81,6 +81,12 @@ async fn the_archiver_reports_an_archive_that_its_cluster_does_not_descend_from(
         .await;
     let report = archiver.catch_up(&cluster).await.expect("archived");
     assert_eq!(report.unrelated_archives, [""; 0]);
+    let listed = archiver.wait("the predecessor", |report| !report.predecessors.is_empty());
+    let report = listed.await.expect("listed");
+    let [range] = &report.predecessors[..] else {
+        panic!("{report:?}");
+    };
+    assert_eq!(range.cluster_id, "earlier");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,11 @@ pub struct BackupStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 20))]
     pub restorable: Vec<RestorableRange>,
+    /// The times that the archives of earlier clusters with this name add, newest first. This cluster
+    /// was restored from them, directly or through others.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 20))]
+    pub predecessors: Vec<PredecessorRange>,
     /// The newest base backups, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 20))]
@@ -67,6 +72,18 @@ pub struct RestorableRange {
     pub from: MicroTime,
     /// The latest time.
     pub until: MicroTime,
+}
+
+/// A restorable period of an earlier cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct PredecessorRange {
+    /// The ID of that cluster.
+    #[schemars(length(max = 64))]
+    pub cluster_id: String,
+    /// The period.
+    #[serde(flatten)]
+    pub range: RestorableRange,
 }
 
 /// A full copy of the data.

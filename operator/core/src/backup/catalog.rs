@@ -2,11 +2,14 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{MicroTime, Time};
 use standby_api::Interface;
-use standby_api::backup::{BACKUP_ROWS_MAX, BackupStatus, BaseBackup, RestorableRange};
+use standby_api::backup::{
+    BACKUP_ROWS_MAX, BackupStatus, BaseBackup, PredecessorRange, RestorableRange,
+};
 use standby_api::reasons::EventReason;
 use standby_core::Micros;
 
 use super::limits::REPORT_AGE_MAX_MS;
+use super::restore::ID_LENGTH_MAX;
 use super::{Inputs, Pass};
 use crate::model::{ArchiveReport, ArchivedBase, ArchivedRange, Catalog};
 use crate::status::fields::{saturating_i64, truncate};
@@ -47,13 +50,14 @@ impl Pass<'_> {
             (status.verification, status.last_verified) = (None, None);
         }
         let ranges = settled_ranges(catalog, &status.restorable).iter().rev();
-        let ranges = ranges.take(BACKUP_ROWS_MAX);
-        let ranges = ranges.map(|range| RestorableRange {
-            history: saturating_i64(range.history),
-            from: MicroTime(range.from),
-            until: MicroTime(range.until),
-        });
-        status.restorable = ranges.collect();
+        status.restorable = ranges.take(BACKUP_ROWS_MAX).map(range_row).collect();
+        let predecessors = catalog.predecessors.iter().take(BACKUP_ROWS_MAX);
+        status.predecessors = predecessors
+            .map(|(id, range)| PredecessorRange {
+                cluster_id: truncate(id, ID_LENGTH_MAX),
+                range: range_row(range),
+            })
+            .collect();
         let bases = catalog.bases.iter().rev().take(BACKUP_ROWS_MAX);
         status.bases = bases
             .map(|base| base_row(base, cluster.interface))
@@ -75,6 +79,14 @@ impl Pass<'_> {
             self.emit(EventReason::ArchiveGap, message);
         }
         status
+    }
+}
+
+fn range_row(range: &ArchivedRange) -> RestorableRange {
+    RestorableRange {
+        history: saturating_i64(range.history),
+        from: MicroTime(range.from),
+        until: MicroTime(range.until),
     }
 }
 

@@ -19,7 +19,7 @@ use crate::status::Aspect;
 use crate::status::fields::truncate;
 
 /// The schema's maximum length of a cluster ID.
-const ID_LENGTH_MAX: usize = 64;
+pub(super) const ID_LENGTH_MAX: usize = 64;
 
 impl<'a> Inputs<'a> {
     pub(super) fn context(self) -> Context<'a> {

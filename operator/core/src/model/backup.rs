@@ -201,6 +201,8 @@ pub struct Catalog {
     pub archived: Index,
     /// The restorable periods, oldest first.
     pub ranges: Vec<ArchivedRange>,
+    /// The periods of the archives that this one descends from, by cluster ID, newest first.
+    pub predecessors: Vec<(String, ArchivedRange)>,
     /// The complete base backups, oldest first.
     pub bases: Vec<ArchivedBase>,
     /// The latest due time that a complete base backup satisfies.

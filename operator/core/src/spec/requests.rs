@@ -8,7 +8,9 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
-use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP, REQUEST_LENGTH_MAX};
+use standby_api::backup::{
+    ANNOTATION_BACKUP, ANNOTATION_EXPIRES_AT, ANNOTATION_VERIFY_BACKUP, REQUEST_LENGTH_MAX,
+};
 use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest};
 use standby_api::names;
 use standby_api::orders::{self, PREFIX, short};
@@ -177,7 +179,8 @@ impl Requests {
         let mut requests = Self::default();
         let ours = annotations
             .iter()
-            .filter(|(annotation, _)| annotation.starts_with(PREFIX));
+            .filter(|(annotation, _)| annotation.starts_with(PREFIX))
+            .filter(|(annotation, _)| *annotation != ANNOTATION_EXPIRES_AT);
         for (annotation, value) in ours {
             let value = value.trim();
             // An empty value withdraws the request.

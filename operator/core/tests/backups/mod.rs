@@ -97,6 +97,7 @@ impl World {
         let catalog = Catalog {
             archived: Index(10),
             ranges: vec![ArchivedRange::default()],
+            predecessors: Vec::new(),
             bases: vec![ArchivedBase {
                 name: "first".into(),
                 ..ArchivedBase::default()

@@ -256,6 +256,16 @@ fn field_changes_nothing_in_a_running_cluster_and_removing_it_stops_a_restore() 
 }
 
 #[test]
+fn the_status_lists_as_many_ranges_of_predecessors_as_its_schema_allows() {
+    let mut world = World::archiving(false);
+    let range = |number| (format!("id-{number}"), ArchivedRange::default());
+    world.catalog().predecessors = (0..32).map(range).collect();
+    world.pass();
+    let listed = &world.status.backup.as_ref().unwrap().predecessors;
+    assert_eq!((listed.len(), &*listed[0].cluster_id), (20, "id-0"));
+}
+
+#[test]
 fn pruned_cluster_that_started_empty_warns_of_the_earlier_archive() {
     let mut world = World::archiving(false);
     assert_eq!(world.condition("EarlierArchive"), "");

@@ -89,6 +89,7 @@ impl BackupPods {
         let catalog = Catalog {
             archived: self.log.0.max(Index(newest.mark)),
             ranges,
+            predecessors: Vec::new(),
             bases: self.bases.clone(),
             base_covers: newest.time,
             stored_bytes: 0,

@@ -28,6 +28,7 @@ pub fn report(sim: &Sim, has_wrong_key: bool) -> Option<ArchiveReport> {
     let catalog = failure.is_none().then(|| Catalog {
         archived: Index(sim.acknowledged.len() as u64),
         ranges: Vec::new(),
+        predecessors: Vec::new(),
         bases: vec![ArchivedBase::default()],
         base_covers: wall,
         stored_bytes: 0,

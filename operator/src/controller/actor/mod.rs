@@ -5,6 +5,7 @@ mod background;
 mod backup;
 mod batches;
 mod events;
+mod expiry;
 mod groups;
 mod monitor;
 mod overdue_status;
@@ -125,10 +126,16 @@ impl Actor {
 
     /// Reconciles once. Returns `None` when the cluster is gone and nothing is left to clean up.
     async fn reconcile(&mut self) -> Option<Requeue> {
-        match self.context.caches.cluster(&self.key) {
-            Some(cached) => Some(self.run_pass(cached).await),
-            None => self.clean_up().await.map(Requeue::after),
-        }
+        let Some(cached) = self.context.caches.cluster(&self.key) else {
+            return self.clean_up().await.map(Requeue::after);
+        };
+        let expires_in = match &cached {
+            Ok(resource) => self.expire(resource).await,
+            Err(_) => None,
+        };
+        let mut requeue = self.run_pass(cached).await;
+        requeue.after = expires_in.map_or(requeue.after, |left| left.min(requeue.after));
+        Some(requeue)
     }
 
     /// Releases the view of a deleted cluster. Returns the delay before a retry, or `None` on success.

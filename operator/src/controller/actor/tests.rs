@@ -165,3 +165,31 @@ async fn idle_future_holds_no_copy_of_the_actor() {
         size_of_val(&future)
     );
 }
+
+#[tokio::test]
+async fn a_scratch_copy_is_deleted_once_it_has_expired_and_only_as_it_was_read() {
+    let scratch = |minutes| -> StandbyCluster {
+        let expiry = Timestamp::now() + SignedDuration::from_mins(minutes);
+        let mut copy = json!(resource());
+        copy["metadata"]["resourceVersion"] = json!("7");
+        copy["metadata"]["labels"] = json!({"standby.dev/scratch": "db"});
+        copy["metadata"]["annotations"] = json!({"standby.dev/expires-at": expiry});
+        copy["spec"]["instances"] = json!(1);
+        copy["spec"]["bootstrap"] = json!({"restore": {"store": {"url": "s3://b"}}});
+        serde_json::from_value(copy).expect("a cluster")
+    };
+    let (context, mut server) = context();
+    let actor = Actor::new(context.into(), key());
+    assert_eq!(actor.expire(&resource()).await, None);
+    let left = actor.expire(&scratch(60)).await.expect("a timer");
+    assert!(left > Micros::from_millis(1_800_000), "{left:?}");
+
+    let expired = scratch(-60);
+    let conflict = serve(&mut server, 409, failure(409, "Conflict"));
+    let (retry, (method, body)) = tokio::join!(actor.expire(&expired), conflict);
+    assert_eq!(method, Method::DELETE);
+    let preconditions = json!({"uid": "c0ffee", "resourceVersion": "7"});
+    assert_eq!(body["preconditions"], preconditions);
+    assert!(retry.is_some());
+    assert_eq!(errors(&actor, "release"), 0);
+}

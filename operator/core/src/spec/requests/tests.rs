@@ -90,3 +90,9 @@ fn an_unknown_request_error_lists_the_valid_ones() {
     );
     assert!(read("shop.example/fence", "db-1").given.is_empty());
 }
+
+#[test]
+fn the_expiry_of_a_scratch_copy_is_no_request() {
+    let requests = read("standby.dev/expires-at", "2026-12-01T09:30:00Z");
+    assert_eq!(requests.given.len(), 0);
+}

@@ -20,11 +20,13 @@ impl TaskReport for ArchiveReport {
 }
 
 fn convert(report: v1::ArchiveReport, at: Micros) -> ArchiveReport {
-    let ranges = report.restorable.iter().map(|range| ArchivedRange {
+    let period = |range: &v1::RestorableRange| ArchivedRange {
         history: range.history,
         from: time(range.from_unix_ms),
         until: time(range.until_unix_ms),
-    });
+    };
+    let predecessors = report.predecessors.iter();
+    let predecessors = predecessors.map(|range| (range.cluster_id.clone(), period(range)));
     let bases = report.bases.into_iter().map(|base| ArchivedBase {
         name: base.name,
         history: base.history,
@@ -35,7 +37,8 @@ fn convert(report: v1::ArchiveReport, at: Micros) -> ArchiveReport {
     });
     let catalog = Catalog {
         archived: Index(report.archived_index),
-        ranges: ranges.collect(),
+        ranges: report.restorable.iter().map(period).collect(),
+        predecessors: predecessors.collect(),
         bases: bases.collect(),
         base_covers: time(report.base_covers_unix_ms),
         stored_bytes: report.stored_bytes,

@@ -1,0 +1,61 @@
+//! The `archives` command, which the plugin runs in an archiver's pod, because only that has access to
+//! the store. The plugin knows which archives have a cluster.
+
+use clap::Args;
+use standby_archive::{Archive, Error, Result, Store, StoreOptions, clusters, rfc3339};
+use standby_diagnosis::archives::Summary;
+
+use super::block_on;
+use super::outcome::Outcome;
+use crate::replication::unix_ms;
+
+/// The flags of `archives`.
+#[derive(Debug, Args)]
+#[group(id = "archives")]
+pub struct Options {
+    /// Delete this archive instead.
+    #[arg(long, value_name = "NAME/ID")]
+    delete: Option<String>,
+    #[command(flatten)]
+    store: StoreOptions,
+}
+
+pub(crate) fn run(options: &Options) -> Result<Outcome> {
+    let store = Store::open(&options.store)?;
+    let message = match options.delete.as_ref().map(|path| path.split_once('/')) {
+        None => block_on(list(store))?,
+        Some(Some((name, id))) => {
+            block_on(Archive::new(store.below(name)?, id).remove(unix_ms()))?;
+            format!("deleted {store}/{name}/{id}")
+        }
+        Some(None) => return Err(Error::configuration("--delete must be NAME/ID")),
+    };
+    Ok(Outcome {
+        message,
+        ..Outcome::default()
+    })
+}
+
+async fn list(parent: Store) -> Result<String> {
+    let mut summaries = Vec::new();
+    for name in parent.dirs().await? {
+        let store = parent.below(&name)?;
+        let found = match clusters(&store, None).await {
+            Err(error) if error.is_unreadable() => continue,
+            found => found?,
+        };
+        let intact = found.intact.into_iter().map(|(id, _)| id);
+        for cluster_id in intact.chain(found.damaged.into_iter().map(|(id, _)| id)) {
+            let catalog = Archive::new(store.clone(), &cluster_id).catalog().await?;
+            let ranges = catalog.ranges();
+            summaries.push(Summary {
+                name: name.clone(),
+                cluster_id,
+                from: ranges.first().map(|range| rfc3339(range.from_ms)),
+                until: ranges.last().map(|range| rfc3339(range.until_ms)),
+                bytes: catalog.bytes(),
+            });
+        }
+    }
+    Ok(serde_json::to_string(&summaries).expect("plain structs serialize to JSON"))
+}
