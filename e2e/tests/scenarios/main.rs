@@ -98,6 +98,7 @@ scenarios! {
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_on_create: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
+    backup::rewind_time: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::restore_as_offered: Full.etcd_only().timeout(support::backups::TIMEOUT),
     backup::backup_etcd_snapshot: AllFailures.etcd_only(),
     migration::etcd_bootstrap: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),

@@ -54,6 +54,9 @@ pub enum Error {
         /// The last progress message.
         last: String,
     },
+    /// A signal ended the command. The text says what goes on without it.
+    #[error("interrupted")]
+    Interrupted(String),
     /// A cutover did not complete.
     #[error("{cause}")]
     Cutover {
@@ -187,6 +190,7 @@ impl Error {
             Self::Forbidden { .. } | Self::Unauthorized(_) | Self::EtcdLogin(_) => 6,
             Self::NotInstalled(_) => 7,
             Self::Api { .. }
+            | Self::Interrupted(_)
             | Self::Unreachable { .. }
             | Self::ApiTimeout { .. }
             | Self::Conflict(..)
@@ -213,7 +217,7 @@ impl Error {
                 "no node has been reported yet: see `kubectl standby status`".to_owned()
             }
             Self::Node { found, .. } => format!("its nodes are {}", found.join(", ")),
-            Self::Cutover { source_state, .. } => source_state.clone(),
+            Self::Cutover { source_state: state, .. } | Self::Interrupted(state) => state.clone(),
             Self::Refused { suggestion: advice, .. } | Self::Rewind { advice, .. } => {
                 return advice.clone();
             }

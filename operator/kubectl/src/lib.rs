@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod addresses;
+mod archives;
 pub mod cli;
 pub mod client;
 mod cluster;

@@ -31,6 +31,20 @@ pub const STALE_OUTCOME_MS: u64 = 5_000;
 pub const WAIT_DEFAULT: &str = "60s";
 /// Default of `--timeout` for backups and restores.
 pub const WAIT_BACKUP_DEFAULT: &str = "1h";
+/// How long a restore waits for the archive to reach its time. An idle archive grows every minute.
+pub const ARCHIVE_CATCH_UP_MS: u64 = 120_000;
+/// How long a restore waits for a cluster with its name that is being deleted.
+pub const DELETION_MS: u64 = 60_000;
+/// A time that is further ahead of this machine's clock is in the future.
+pub const CLOCK_SKEW_MS: u64 = 60_000;
+/// The life of the copy that `restore --scratch` creates.
+pub const SCRATCH_LIFE_MS: u64 = 86_400_000;
+/// For how long the copy of a rewind outlives its last use. That leaves time to read a preview.
+pub const REWIND_COPY_LIFE_MS: u64 = 3_600_000;
+/// Interval at which a rewind extends that life.
+pub const REWIND_COPY_RENEW_MS: u64 = 300_000;
+/// Timeout for listing or deleting archives. A week of log has 60,000 objects.
+pub const ARCHIVES_MS: u64 = 3_600_000;
 /// Default of `--timeout` for scrubs, which read 28 GiB an hour by default.
 pub const WAIT_SCRUB_DEFAULT: &str = "24h";
 /// Default of `--timeout` for each step of a cutover, whose checks hash all data.

@@ -1,5 +1,6 @@
 //! `restore`: the manifest of a new cluster that starts from another's backups.
 
+mod checks;
 mod copy;
 mod file;
 
@@ -7,11 +8,12 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Map, Value, json};
-use standby_api::backup::CONDITION_RESTORED;
+use standby_api::backup::{ANNOTATION_EXPIRES_AT, CONDITION_RESTORED, LABEL_SCRATCH};
 use standby_api::reasons::{BackupReason, ConditionReason};
 use standby_api::{
     Deletion, Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
@@ -20,12 +22,13 @@ use standby_api::{
 use tokio::time::{Instant, sleep};
 
 use crate::cli::{Format, Restore};
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::{ApiCall, ApiClient, MANAGER, with_timeout};
 use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::output::{Output, ProgressLine, yaml};
+use crate::terminal::interrupted;
 
 /// The fields of the source's spec that would not suit a new, independent cluster.
 const OMITTED_FIELDS: [&str; 4] = ["bootstrap", "feed", "hibernated", "replicaOf"];
@@ -36,25 +39,11 @@ pub(crate) async fn restore<W: Write>(
     args: &Restore,
     output: &mut Output<W>,
 ) -> Result<Option<OrderOutcome>> {
-    let mut source = match &args.from_file {
+    let source = match &args.from_file {
         Some(path) => read_source(path, args.from.as_deref(), &client.namespace)?,
         None => client.find(args.from.as_deref()).await?,
     };
-    let mut notes = Vec::new();
-    if let Err(error) = adopt_grown_size(client, &mut source).await {
-        notes.push(format!(
-            "storage.size is too small if the source's volumes have grown: {error}"
-        ));
-    }
-    let replaces_source =
-        args.replaces_source || (args.from_file.is_some() && !exists(client, &source).await);
-    let manifest = manifest(
-        &source,
-        args,
-        &client.namespace,
-        replaces_source,
-        &mut notes,
-    )?;
+    let (manifest, mut notes) = prepare(client, source.clone(), args).await?;
     if !args.apply {
         for note in notes {
             // A closed standard error is ignored.
@@ -66,32 +55,45 @@ pub(crate) async fn restore<W: Write>(
         };
         return output.write(&text).map(|()| None);
     }
-    refuse_retained_pvcs(client, &args.name).await?;
-    let Some(created) = client.create(&serde_json::from_value(manifest)?).await? else {
-        return Err(Error::Refused {
-            why: format!("{}/{} exists already", client.namespace, args.name),
-            suggestion: Some("a restore always creates a cluster: choose another name".into()),
-        });
+    let is_text = output.format() == Format::Text;
+    let mut progress = ProgressLine::new(is_text);
+    let wanted = serde_json::from_value(manifest)?;
+    let (cluster, is_new) = create(client, &source, &wanted, &mut progress).await?;
+    if let Some(expiry) = cluster.expiry() {
+        notes.push(format!("the operator deletes this copy at {expiry}"));
+    } else if let Err(error) = release_fields(client, &cluster).await {
+        notes.push(format!(
+            "a server-side apply of a changed manifest needs --force-conflicts: {error}"
+        ));
+    }
+    let message = match cluster.creation_timestamp().filter(|_| !is_new) {
+        Some(time) => format!("this restore was begun at {}", time.0),
+        None => format!("restoring from the backups of {}", full_name(&source)),
     };
     let mut document = ChangeDocument {
-        header: Header::of("Change", &created),
+        header: Header::of("Change", &cluster),
         verb: "restore",
         dry_run: false,
-        changed: true,
+        changed: is_new,
         patch: None,
-        message: format!("restoring from the backups of {}", full_name(&source)),
+        message,
         notes,
         outcome: None,
     };
-    let is_text = output.format() == Format::Text;
     if is_text || !args.wait {
         output.document(&document)?;
     }
     if !args.wait {
         return Ok(None);
     }
-    let outcome = wait(client, &args.name, args.timeout, ProgressLine::new(is_text)).await?;
+    let mut outcome = tokio::select! {
+        outcome = wait(client, &args.name, args.timeout, &mut progress) => outcome?.1,
+        () = interrupted() => return Err(Error::Interrupted(what_goes_on(&cluster))),
+    };
     let result = outcome.outcome;
+    if result == OrderOutcome::Refused {
+        outcome.reason += " (the cluster was not deleted)";
+    }
     if is_text {
         output.write(&crate::render::outcome(&outcome))?;
     } else {
@@ -99,6 +101,83 @@ pub(crate) async fn restore<W: Write>(
         output.document(&document)?;
     }
     Ok(Some(result))
+}
+
+fn what_goes_on(cluster: &StandbyCluster) -> String {
+    let (namespace, name) = (cluster.namespace().unwrap_or_default(), cluster.name_any());
+    // A relative --time would stand for another time by then.
+    let time = checks::target_time(cluster).map_or_default(|time| format!(", with --time {time}"));
+    format!(
+        "the restore goes on. To wait for it, repeat the command{time}. To stop it: kubectl -n \
+         {namespace} delete standbycluster {name}"
+    )
+}
+
+/// The manifest of the new cluster in the client's namespace, and notes on how it differs from `source`.
+pub(crate) async fn prepare(
+    client: &ApiClient,
+    mut source: StandbyCluster,
+    args: &Restore,
+) -> Result<(Value, Vec<String>)> {
+    let mut notes = Vec::new();
+    if let Err(error) = adopt_grown_size(client, &mut source).await {
+        notes.push(format!(
+            "storage.size is too small if the source's volumes have grown: {error}"
+        ));
+    }
+    let replaces_source =
+        args.replaces_source || (args.from_file.is_some() && !exists(client, &source).await);
+    let namespace = &client.namespace;
+    let manifest = manifest(&source, args, namespace, replaces_source, &mut notes)?;
+    Ok((manifest, notes))
+}
+
+/// Creates `wanted` if the checks pass, or finds the cluster that the same request has created. Returns
+/// whether the cluster is new.
+pub(crate) async fn create(
+    client: &ApiClient,
+    source: &StandbyCluster,
+    wanted: &StandbyCluster,
+    progress: &mut ProgressLine,
+) -> Result<(StandbyCluster, bool)> {
+    if let Some(begun) = checks::begun(client, wanted, progress).await? {
+        return Ok((begun, false));
+    }
+    checks::retained_pvcs(client, &wanted.name_any()).await?;
+    checks::references(client, wanted).await?;
+    checks::time(client, source, wanted, progress).await?;
+    let created = client.create(wanted).await?;
+    Ok((
+        created.ok_or_else(|| checks::name_is_taken(wanted, None))?,
+        true,
+    ))
+}
+
+/// Leaves the plugin as the manager of `spec.bootstrap` alone, so that a server-side apply can change
+/// any other field without a conflict. Without any manager, the API server would assign all fields to one.
+async fn release_fields(client: &ApiClient, cluster: &StandbyCluster) -> Result<()> {
+    let kept = json!({"f:spec": {"f:bootstrap": {}}});
+    let mut current = cluster.clone();
+    for _ in 0..limits::WRITE_ATTEMPTS {
+        let mut entries = current.managed_fields().to_vec();
+        for entry in &mut entries {
+            if entry.manager.as_deref() == Some(MANAGER) {
+                entry.fields_v1.get_or_insert_default().0 = kept.clone();
+            }
+        }
+        let version = current.resource_version();
+        let patch = json!({"metadata": {"resourceVersion": version, "managedFields": entries}});
+        if entries == current.managed_fields() || client.patch(&current, &patch).await?.is_some() {
+            return Ok(());
+        }
+        current = client.find(Some(&full_name(cluster))).await?;
+    }
+    Err(Error::Conflict(full_name(cluster), limits::WRITE_ATTEMPTS))
+}
+
+/// The value of the annotation that lets a scratch copy live for `life_ms` from now.
+pub(crate) fn expiry_after(life_ms: u64) -> String {
+    format!("{:.0}", Timestamp::now() + ms(life_ms))
 }
 
 /// Reads the `StandbyCluster` in a YAML file. `from` overrides its name, and its namespace too if
@@ -129,7 +208,7 @@ async fn exists(client: &ApiClient, source: &StandbyCluster) -> bool {
     matches!(client.get(&namespace, &name).await, Ok(Some(_)))
 }
 
-async fn list_pvcs(
+pub(crate) async fn list_pvcs(
     client: &ApiClient,
     namespace: &str,
     labels: &str,
@@ -139,33 +218,6 @@ async fn list_pvcs(
     let call = ApiCall::new("list", "persistentvolumeclaims", Some(namespace));
     let list = with_timeout(limits::API_CALL_MS, call, api.list(&params)).await?;
     Ok(list.items)
-}
-
-/// Fails if a deleted cluster with this name has left PVCs. The operator adopts those that the same
-/// request has filled, which may have other data by now.
-async fn refuse_retained_pvcs(client: &ApiClient, name: &str) -> Result<()> {
-    let namespace = &client.namespace;
-    let labels = format!("{}={name}", names::LABEL_CLUSTER);
-    // A user who may not list PVCs learns of them from the condition `Restored`.
-    let pvcs = list_pvcs(client, namespace, &labels).await;
-    let retained = pvcs.iter().flatten().find(|pvc| {
-        let mut owners = pvc.owner_references().iter();
-        pvc.metadata.deletion_timestamp.is_none()
-            && owners.all(|owner| owner.kind != "StandbyCluster")
-    });
-    match retained {
-        Some(pvc) if client.get(namespace, name).await?.is_none() => Err(Error::Refused {
-            why: format!(
-                "PVC {namespace}/{} holds the data of a deleted cluster with this name",
-                pvc.name_any()
-            ),
-            suggestion: Some(format!(
-                "choose another name, or DESTROY that data first: kubectl -n {namespace} delete pvc \
-                 -l {labels}"
-            )),
-        }),
-        _ => Ok(()),
-    }
 }
 
 /// Raises `storage.size` to what the source's volumes have grown to, so that the data fits.
@@ -205,7 +257,16 @@ fn manifest(
     let mut restore = restore_spec(source, args)?;
     let is_neighbor = source.namespace().as_deref() == Some(namespace);
     // A cluster with the source's name and namespace can only be its successor.
-    if args.name != source.name_any() || !is_neighbor {
+    let is_copy = args.name != source.name_any() || !is_neighbor || args.scratch;
+    let mut metadata = copy::metadata(source, is_copy);
+    (metadata.name, metadata.namespace) = (Some(args.name.clone()), Some(namespace.to_owned()));
+    if args.scratch {
+        copy::reduce_to_scratch(&mut spec);
+        let expiry = expiry_after(limits::SCRATCH_LIFE_MS);
+        (metadata.labels.get_or_insert_default()).insert(LABEL_SCRATCH.into(), args.name.clone());
+        (metadata.annotations.get_or_insert_default()).insert(ANNOTATION_EXPIRES_AT.into(), expiry);
+    }
+    if is_copy {
         let mut fields = json!(spec);
         let removed = copy::remove_exclusive(&mut fields).join(", ");
         spec = serde_json::from_value(fields)?;
@@ -228,17 +289,21 @@ fn manifest(
         let identity = backup_spec(source)?.store.workload_identity.as_ref();
         if let Some(identity) = identity.filter(|identity| identity.service_account_name.is_none())
         {
-            let mut accounts = format!("{}-backup", args.name);
+            let backs_up = spec.backup.is_some();
+            let mut accounts = Vec::from_iter(backs_up.then(|| format!("{}-backup", args.name)));
             if is_neighbor && args.from_file.is_none() {
                 let account = format!("{}-backup", source.name_any());
                 restore["store"]["workloadIdentity"] =
                     json!({"serviceAccountName": account, "podLabels": identity.pod_labels});
             } else {
-                accounts = format!("{accounts}, {}-restore", args.name);
+                accounts.push(format!("{}-restore", args.name));
             }
-            notes.push(format!(
-                "in your cloud, let the copy's ServiceAccounts access the store: {accounts}"
-            ));
+            if !accounts.is_empty() {
+                notes.push(format!(
+                    "in your cloud, let the copy's ServiceAccounts access the store: {}",
+                    accounts.join(", ")
+                ));
+            }
         }
     }
     let defaults = json!(StandbyClusterSpec::for_unread());
@@ -252,7 +317,7 @@ fn manifest(
     Ok(json!({
         "apiVersion": format!("{}/{}", names::GROUP, names::VERSION),
         "kind": "StandbyCluster",
-        "metadata": {"name": args.name, "namespace": namespace},
+        "metadata": metadata,
         "spec": spec,
     }))
 }
@@ -285,31 +350,33 @@ fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, V
         "clusterId": cluster_id,
         "history": args.history,
         "target": target,
-        "revisions": args.keep_revisions.then_some("Keep"),
+        "revisions": (args.keep_revisions || args.scratch).then_some("Keep"),
     }))?;
     restore.retain(|_, value| !value.is_null());
     Ok(restore)
 }
 
-async fn wait(
+/// Waits until the cluster is ready or its restore has failed, and returns it with that outcome.
+pub(crate) async fn wait(
     client: &ApiClient,
     name: &str,
     timeout: Duration,
-    mut progress: ProgressLine,
-) -> Result<OutcomeDocument> {
+    progress: &mut ProgressLine,
+) -> Result<(StandbyCluster, OutcomeDocument)> {
     let start = Instant::now();
     let namespace = &client.namespace;
     loop {
         let Some(cluster) = client.get(namespace, name).await? else {
             return Err(Error::Deleted(format!("{namespace}/{name}")));
         };
-        let status = cluster.status.unwrap_or_default();
+        let status = cluster.status.clone().unwrap_or_default();
         if let Some((outcome, reason)) = outcome(&status) {
-            return Ok(OutcomeDocument {
+            let document = OutcomeDocument {
                 outcome,
                 reason,
                 time: None,
-            });
+            };
+            return Ok((cluster, document));
         }
         let last = status.why.unwrap_or("waiting for the operator".to_owned());
         progress.show(&last);
@@ -333,8 +400,7 @@ fn outcome(status: &StandbyClusterStatus) -> Option<(OrderOutcome, String)> {
     if let Some(stalled) =
         stalled.filter(|stalled| final_reasons.contains(&stalled.reason.as_str()))
     {
-        let reason = format!("{} (the cluster was not deleted)", stalled.message);
-        return Some((OrderOutcome::Refused, reason));
+        return Some((OrderOutcome::Refused, stalled.message.clone()));
     }
     let restored = condition(status, CONDITION_RESTORED)?;
     if restored.reason == BackupReason::NotRestored.as_str() {

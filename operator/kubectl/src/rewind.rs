@@ -3,6 +3,7 @@
 mod advice;
 mod flags;
 mod route;
+mod scratch;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,12 +14,14 @@ use serde::Serialize;
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::{Interface, StandbyCluster};
 use standby_diagnosis::client::Login;
+use standby_rewind::Error::Gone;
 use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
 use self::advice::Advice;
 use self::route::Route;
+use self::scratch::Scratch;
 use crate::cli::Rewind;
 use crate::client::ApiClient;
 use crate::cluster::{condition, full_name};
@@ -39,6 +42,8 @@ pub(crate) struct RewindDocument {
     pub header: Header,
     pub interface: Interface,
     pub dry_run: bool,
+    /// What `--time` stood for.
+    pub time: Option<Timestamp>,
     /// The copy, as `NAMESPACE/NAME`.
     pub from: Option<String>,
     /// The file that was saved or read.
@@ -60,7 +65,7 @@ pub(crate) async fn run<W: Write>(
 async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     let cluster = api.find(Some(&args.cluster)).await?;
     let advice = Advice::new(&cluster, args);
-    check_flags(&cluster, args, &advice)?;
+    check_flags(&cluster, args)?;
     if let Some(confirm) = &args.confirm {
         check_confirmation(&cluster, confirm)?;
     }
@@ -68,31 +73,43 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
         Some(name) => Some(find_copy(api, name, &cluster).await?),
         None => None,
     };
-    let run = Run {
-        api,
-        args,
-        cluster: &cluster,
-        copy: copy.as_ref(),
-        advice: &advice,
+    let run = async |copy: Option<&StandbyCluster>| {
+        let run = Run {
+            api,
+            args,
+            cluster: &cluster,
+            copy,
+            advice: &advice,
+        };
+        let (report, file) = if cluster.spec.interface == Interface::Zeo {
+            (Box::pin(run.zeo()).await?, None)
+        } else {
+            Box::pin(run.etcd()).await?
+        };
+        Ok::<_, Error>(RewindDocument {
+            header: Header::of("Rewind", &cluster),
+            interface: cluster.spec.interface,
+            dry_run: !args.apply,
+            time: args.time,
+            from: copy.map(full_name),
+            undo: advice.undo(&report, file.as_deref()),
+            file: file.map(|path| path.display().to_string()),
+            report,
+        })
     };
-    let (report, file) = if cluster.spec.interface == Interface::Zeo {
-        (Box::pin(run.zeo()).await?, None)
-    } else {
-        Box::pin(run.etcd()).await?
-    };
-    Ok(RewindDocument {
-        header: Header::of("Rewind", &cluster),
-        interface: cluster.spec.interface,
-        dry_run: !args.apply,
-        from: copy.as_ref().map(full_name),
-        undo: advice.undo(&report, file.as_deref()),
-        file: file.map(|path| path.display().to_string()),
-        report,
-    })
+    match (run(copy.as_ref()).await, Scratch::new(api, &cluster, args)) {
+        (
+            Err(Error::Rewind {
+                cause: Gone(cause), ..
+            }),
+            Some(scratch),
+        ) => Box::pin(scratch.lend(&cause, !args.apply, async |copy| run(Some(copy)).await)).await,
+        (result, _) => result,
+    }
 }
 
 /// Checks that the flags suit the cluster's interface.
-fn check_flags(cluster: &StandbyCluster, args: &Rewind, advice: &Advice<'_>) -> Result<()> {
+fn check_flags(cluster: &StandbyCluster, args: &Rewind) -> Result<()> {
     let interface = cluster.spec.interface;
     let unsuitable = match interface {
         Interface::Etcd => flags::first_for_zeo(args),
@@ -106,12 +123,6 @@ fn check_flags(cluster: &StandbyCluster, args: &Rewind, advice: &Advice<'_>) -> 
     }
     if interface == Interface::Zeo {
         return Ok(());
-    }
-    if args.time.is_some() {
-        return Err(Error::Refused {
-            why: "etcd's revisions have no times, but those in backups do".to_owned(),
-            suggestion: Some(advice.restore()),
-        });
     }
     if flags::keys(args).is_none() && flags::saved_file(args).is_none() {
         return Err(Error::Usage(
@@ -179,7 +190,7 @@ struct Run<'a> {
     api: &'a ApiClient,
     args: &'a Rewind,
     cluster: &'a StandbyCluster,
-    /// The cluster that `--from` names.
+    /// The cluster that `--from` names, or the scratch copy.
     copy: Option<&'a StandbyCluster>,
     advice: &'a Advice<'a>,
 }
@@ -320,11 +331,12 @@ impl<'a> Run<'a> {
             });
             let request = etcd::Request {
                 keys: flags::keys(args).expect("the flags were checked"),
-                source: match self.copy {
-                    Some(copy) => {
+                source: match (self.copy, args.time) {
+                    (Some(copy), _) => {
                         etcd::Source::Copy(self.etcd_client(copy, self.login(copy).await?).await?)
                     }
-                    None => etcd::Source::Revision(args.revision.expect("a target is required")),
+                    (None, Some(time)) => etcd::Source::Time(time),
+                    _ => etcd::Source::Revision(args.revision.expect("a target is required")),
                 },
                 missing_only: args.missing_only,
                 file: args.apply.then_some(&file),

@@ -20,7 +20,8 @@ use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
 use crate::{
-    connect, cutover, diagnosis, restore, rewind, selftest, sidecar, site_manifest, transfer,
+    archives, connect, cutover, diagnosis, restore, rewind, selftest, sidecar, site_manifest,
+    transfer,
 };
 
 /// Exit code for a request that the operator refused or that became void.
@@ -68,7 +69,11 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         Verb::Report(args) => write_report(client, &args, output).await,
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
-            output.document(&BackupsDocument::new(&cluster)?)?;
+            if args.unowned || args.delete.is_some() {
+                output.document(&archives::run(client, &cluster, &args).await?)?;
+            } else {
+                output.document(&BackupsDocument::new(&cluster)?)?;
+            }
             Ok(0)
         }
         Verb::Restore(args) => {

@@ -5,4 +5,5 @@ pub mod backup_etcd_snapshot;
 pub mod backup_on_create;
 pub mod backup_restore;
 pub mod restore_as_offered;
+pub mod rewind_time;
 pub mod velero_restore;

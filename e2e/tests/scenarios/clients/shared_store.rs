@@ -286,13 +286,6 @@ async fn restore(env: &TestEnv, db: &Database<'_>, ca: &Ca, red: Tenant) -> Resu
     ensure(!output.contains("other clients use"), || {
         "rewind warned of a stopped tenant".to_owned()
     })?;
-    env.cluster
-        .api
-        .shell(
-            &env.namespace,
-            "kubectl delete standbycluster db-copy --wait=false",
-        )
-        .await?;
     let red = Box::pin(Tenant::start(db, ca, "red")).await?;
     // An orphan's deletion shows that the garbage collector has run.
     red.create("default", json!({"name": "orphan", "ownerReferences": [{"apiVersion": "v1", "kind": "ConfigMap", "name": "none", "uid": "none"}]}), 0).await?;

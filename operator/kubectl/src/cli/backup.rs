@@ -28,10 +28,19 @@ pub struct Backup {
 pub struct Backups {
     /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
+    /// List the archives in the cluster's store that no cluster of its namespace owns.
+    #[arg(long, conflicts_with = "delete")]
+    pub unowned: bool,
+    /// Delete one of those archives for good. Needs --cluster.
+    #[arg(long, value_name = "NAME/ID", value_parser = archive, requires = "confirm")]
+    pub delete: Option<String>,
+    /// Repeat the cluster's full name, to guard against deleting from the wrong store.
+    #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "delete")]
+    pub confirm: Option<String>,
 }
 
 /// Arguments of `restore`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a command-line flag")]
 pub struct Restore {
     /// Name of the new cluster.
@@ -66,7 +75,10 @@ pub struct Restore {
     /// Implied by --from-file if the source is gone.
     #[arg(long)]
     pub replaces_source: bool,
-    /// Create the cluster instead of printing its manifest.
+    /// Make a copy for looking around: one node without backups, which is deleted after a day.
+    #[arg(long, conflicts_with = "replaces_source")]
+    pub scratch: bool,
+    /// Create the cluster instead of printing its manifest. Run it again to go on waiting.
     #[arg(long)]
     pub apply: bool,
     /// Wait until the new cluster is ready, or the restore fails.
@@ -75,6 +87,15 @@ pub struct Restore {
     /// Maximum time to wait, such as 90s or 5m.
     #[arg(long, value_parser = duration, default_value = limits::WAIT_BACKUP_DEFAULT, value_name = "TIME")]
     pub timeout: Duration,
+}
+
+fn archive(text: &str) -> Result<String, &'static str> {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    let is_name = |part: &str| !part.is_empty() && part.chars().all(is_allowed);
+    match text.split_once('/') {
+        Some((name, id)) if is_name(name) && is_name(id) => Ok(text.to_owned()),
+        _ => Err("must be NAME/ID, as --unowned lists it"),
+    }
 }
 
 pub(super) fn tid(text: &str) -> Result<u64, String> {

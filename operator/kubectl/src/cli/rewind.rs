@@ -1,6 +1,7 @@
 //! Arguments of `rewind`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use jiff::Timestamp;
@@ -9,6 +10,7 @@ use standby_diagnosis::text::unescape;
 
 use super::backup::tid;
 use super::diagnosis::one_to;
+use crate::limits::WAIT_BACKUP_DEFAULT;
 
 /// Arguments of `rewind`.
 #[derive(Debug, Args)]
@@ -30,7 +32,7 @@ pub struct Rewind {
     /// For etcd, go back to this revision.
     #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
-    /// For ZEO, go back to this time, such as 2026-12-01T09:30:00Z, or 10m for ten minutes ago.
+    /// Go back to this time, such as 2026-12-01T09:30:00Z, or 10m for ten minutes ago.
     #[arg(long, group = "target", value_parser = super::time)]
     pub time: Option<Timestamp>,
     /// For ZEO, go back to the state after this transaction, in hexadecimal.
@@ -82,6 +84,9 @@ pub struct Rewind {
     /// A file with that user's password. Defaults to the Secret of spec.etcd.auth.
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
+    /// Maximum time to wait for the restore of a backup, if the history lacks the target.
+    #[arg(long, value_parser = super::duration, default_value = WAIT_BACKUP_DEFAULT, value_name = "TIME")]
+    pub timeout: Duration,
     /// Do not show progress.
     #[arg(short, long)]
     pub quiet: bool,

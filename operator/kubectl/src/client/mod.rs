@@ -19,7 +19,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -288,6 +288,29 @@ impl ApiClient {
         };
         let api_call = ApiCall::new("create", CLUSTERS, Some(&namespace));
         with_timeout(limits::API_CALL_MS, api_call, write).await
+    }
+
+    /// Deletes a cluster, unless it is gone or another has its name. With `version`, it also stays if it
+    /// has changed since.
+    pub(crate) async fn delete(
+        &self,
+        cluster: &StandbyCluster,
+        version: Option<String>,
+    ) -> Result<()> {
+        let namespace = cluster.namespace().unwrap_or_default();
+        let parameters = DeleteParams::background().preconditions(Preconditions {
+            uid: cluster.uid(),
+            resource_version: version,
+        });
+        let api = self.clusters(&namespace);
+        let delete = async {
+            match api.delete(&cluster.name_any(), &parameters).await {
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+                deleted => deleted.map(drop),
+            }
+        };
+        let api_call = ApiCall::new("delete", CLUSTERS, Some(&namespace));
+        with_timeout(limits::API_CALL_MS, api_call, delete).await
     }
 
     /// The user name, as authenticated by the API server.

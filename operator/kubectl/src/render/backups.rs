@@ -2,12 +2,15 @@
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::backup::BackupStatus;
+use standby_api::backup::{BackupStatus, RestorableRange};
 
-use super::age;
+use super::diagnosis::{sections, table_if_any};
 use super::locations::bytes;
 use super::table::{or_none, pairs, table};
+use super::{Render, age};
+use crate::archives::ArchivesDocument;
 use crate::document::BackupsDocument;
+use crate::text::one_line;
 
 pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
     let backup = &document.backup;
@@ -33,15 +36,21 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
             format!("{result} {ago} ago: {}", last.message),
         )
     }));
-    if backup.bases.is_empty() {
-        return format!("{}\nThere is no base backup yet.\n", pairs(rows));
-    }
-    let ranges = backup.restorable.iter().map(|range| {
-        let from = range.from.0;
-        let until = range.until.0;
+    let cells = |range: &RestorableRange| {
+        let (from, until) = (range.from.0, range.until.0);
         let history = range.history.to_string();
         vec![format!("{from:.3}"), format!("{until:.3}"), history]
-    });
+    };
+    let earlier = backup.predecessors.iter();
+    let earlier = table_if_any(
+        &["RESTORABLE-FROM", "UNTIL", "HISTORY", "PREDECESSOR"],
+        earlier.map(|row| [cells(&row.range), vec![one_line(&row.cluster_id)]].concat()),
+    );
+    if backup.bases.is_empty() {
+        let none = "There is no base backup yet.\n".to_owned();
+        return sections([pairs(rows), none, earlier]);
+    }
+    let ranges = backup.restorable.iter().map(cells);
     let bases = backup.bases.iter().map(|base| {
         let revision = base.revision.map(|revision| revision.to_string());
         vec![
@@ -54,12 +63,39 @@ pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
     });
     let is_zeo = backup.bases.iter().any(|base| base.tid.is_some());
     let position = if is_zeo { "TID" } else { "REVISION" };
-    [
+    sections([
         pairs(rows),
         table(&["RESTORABLE-FROM", "UNTIL", "HISTORY"], ranges),
+        earlier,
         table(&["BASE", "TIME", position, "SIZE", "VERIFIED"], bases),
-    ]
-    .join("\n")
+    ])
+}
+
+impl Render for ArchivesDocument {
+    fn render(&self, _: Timestamp) -> String {
+        let rows = self.unowned.iter().map(|archive| {
+            vec![
+                one_line(&format!("{}/{}", archive.name, archive.cluster_id)),
+                or_none(archive.from.as_deref()),
+                or_none(archive.until.as_deref()),
+                super::diagnosis::bytes(archive.bytes),
+            ]
+        });
+        let name = self.header.full_name();
+        let conclusion = if self.unowned.is_empty() {
+            "Every archive of this namespace has a cluster.\n".to_owned()
+        } else {
+            format!(
+                "These never expire. To delete one that no other Kubernetes uses:\n  kubectl standby \
+                 backups {name} --delete NAME/ID --cluster {name}\n"
+            )
+        };
+        sections([
+            (self.deleted.as_ref()).map_or_default(|archive| format!("Deleted {archive}.\n")),
+            table_if_any(&["ARCHIVE", "RESTORABLE-FROM", "UNTIL", "SIZE"], rows),
+            conclusion,
+        ])
+    }
 }
 
 /// The state of the archive in one line.

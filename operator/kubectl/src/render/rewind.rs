@@ -44,6 +44,7 @@ impl RewindDocument {
             (Some(target), None) => format!("{unit} {target}"),
             (None, _) => or_none(self.file.as_deref()),
         };
+        let target = target + &self.time.map_or_default(|time| format!(", as of {time}"));
         let (title, remove) = if is_zeo {
             ("Objects", "unlink")
         } else {
@@ -76,10 +77,14 @@ impl RewindDocument {
                     one_line(undo)
                 )
             }
-            _ if self.dry_run && self.report.changed() > 0 => format!(
-                "Nothing was written. To write it, add: --apply --cluster {}\n",
-                self.header.full_name()
-            ),
+            _ if self.dry_run && self.report.changed() > 0 => {
+                // A relative --time would stand for another time by then.
+                let how = self.time.map_or("add:".to_owned(), |time| {
+                    format!("repeat the command with: --time {time}")
+                });
+                let name = self.header.full_name();
+                format!("Nothing was written. To write it, {how} --apply --cluster {name}\n")
+            }
             _ => "There is nothing to write.\n".to_owned(),
         }
     }

@@ -3,7 +3,25 @@
 //! The copy must take nothing that the source holds, such as a port, an address or its hosts, and must
 //! not depend on anything that was issued for the source's name.
 
+use std::collections::BTreeMap;
+
+use kube::ResourceExt as _;
+use kube::api::ObjectMeta;
 use serde_json::Value;
+use standby_api::{Deletion, Durability, StandbyCluster, StandbyClusterSpec};
+
+/// How the labels and annotations begin that describe the source's object or are requests to it.
+const NEVER_KEPT: [&str; 2] = ["standby.dev/", "kubectl.kubernetes.io/"];
+/// How those begin by which a deployment tool recognizes its objects. It would prune a copy with them.
+const TRACKING: [&str; 7] = [
+    "app.kubernetes.io/instance",
+    "app.kubernetes.io/managed-by",
+    "applyset.kubernetes.io/",
+    "argocd.argoproj.io/",
+    "helm.toolkit.fluxcd.io/",
+    "kustomize.toolkit.fluxcd.io/",
+    "meta.helm.sh/",
+];
 
 /// What the source keeps to itself, as paths in which `*` is any field or item.
 const EXCLUSIVE_FIELDS: [&str; 8] = [
@@ -26,6 +44,40 @@ const ANTI_AFFINITIES: [&str; 2] = [
     "placement.affinity.podAntiAffinity",
     "replicaGroups.*.placement.affinity.podAntiAffinity",
 ];
+
+/// The labels and annotations that a cluster which is restored from `source` keeps.
+pub(super) fn metadata(source: &StandbyCluster, is_copy: bool) -> ObjectMeta {
+    let kept = |all: &BTreeMap<String, String>| {
+        let mut kept = all.clone();
+        kept.retain(|key, _| {
+            let is_among = |prefixes: &[&str]| prefixes.iter().any(|start| key.starts_with(start));
+            !(is_among(&NEVER_KEPT) || is_copy && is_among(&TRACKING))
+        });
+        Some(kept).filter(|kept| !kept.is_empty())
+    };
+    ObjectMeta {
+        labels: kept(source.labels()),
+        annotations: kept(source.annotations()),
+        ..ObjectMeta::default()
+    }
+}
+
+/// Reduces `spec` to one node that is not exposed, and that leaves nothing behind.
+pub(super) fn reduce_to_scratch(spec: &mut StandbyClusterSpec) {
+    let defaults = StandbyClusterSpec::for_unread();
+    (spec.instances, spec.synchronous_standbys) = (1, 1);
+    spec.durability = Durability::Available;
+    (spec.failover, spec.services) = (defaults.failover, defaults.services);
+    (spec.relay, spec.replica_groups) = (None, Vec::new());
+    (spec.storage.deletion_policy, spec.deletion_protection) = (Deletion::Delete, false);
+    // That class is the user's choice for temporary volumes.
+    if let Some(class) = (spec.backup.take()).and_then(|backup| backup.verify.storage_class_name) {
+        spec.storage.storage_class_name = Some(class);
+    }
+    if let Some(zeo) = &mut spec.zeo {
+        zeo.pack.schedule = None;
+    }
+}
 
 /// Removes from `spec` what the source cannot share, and returns the paths of the removed fields.
 pub(super) fn remove_exclusive(spec: &mut Value) -> Vec<String> {

@@ -78,41 +78,26 @@ impl<'a> Advice<'a> {
         })
     }
 
-    /// How to reach the target through a backup.
-    pub fn restore(&self) -> String {
-        let args = self.args;
+    /// How to rewind from a copy that the user restores.
+    fn restore(&self) -> String {
         let name = self.cluster.name_any();
-        let (flag, value) = match (args.revision, args.time, flags::last_tid(args)) {
-            (Some(revision), ..) => ("--revision", revision.to_string()),
-            (_, Some(time), _) => ("--time", time.to_string()),
-            (.., Some(tid)) => ("--tid", format!("{tid:#018x}")),
-            // With --from, the target is the copy's current state, so no backup is needed.
-            _ => return "run the command again".to_owned(),
-        };
         if self.cluster.spec.backup.is_none() {
             return format!(
                 "{name} has no spec.backup to restore from. If you have a snapshot or an export, \
                  load it into a new cluster, and rewind with --from and that cluster's name"
             );
         }
-        let namespace = self.cluster.namespace().unwrap_or_default();
-        let given = if args.before.is_some() {
-            "--before"
-        } else {
-            flag
-        };
-        format!(
-            "restore a copy with `kubectl standby restore {name}-copy -n {namespace} --from {name} \
-             {flag} {value} --apply --wait`, then repeat this command with `--from {name}-copy` in \
-             place of {given}"
-        )
+        "make a copy with `kubectl standby restore --scratch`, and rewind with --from and its name"
+            .to_owned()
     }
 
     /// Adds advice to an error. `begun` is the file of a rewind that may already have written keys.
     pub fn explain(&self, cause: Cause, begun: Option<&Path>) -> Error {
         let is_zeo = self.cluster.spec.interface == Interface::Zeo;
         let fix = match cause {
-            Cause::Gone(_) => Some(self.restore()),
+            Cause::Gone(_) if self.cluster.spec.backup.is_none() => Some(self.restore()),
+            // The backups are used unasked, so a compaction has overtaken the comparison with a copy.
+            Cause::Gone(_) => Some("run the command again".to_owned()),
             Cause::Future(_) => Some(format!(
                 "check the target. If the cluster has lost it in a restore or a forced promotion, \
                  `kubectl standby backups` lists the histories; {}",

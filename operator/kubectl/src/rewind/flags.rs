@@ -22,8 +22,7 @@ pub(super) fn first_for_etcd(args: &Rewind) -> Option<&'static str> {
     ])
 }
 
-/// The first of the given flags that applies only to ZEO. `--time` is not among them, because etcd
-/// users get advice of their own for it.
+/// The first of the given flags that applies only to ZEO.
 pub(super) fn first_for_zeo(args: &Rewind) -> Option<&'static str> {
     first_given(&[
         ("--tid", args.tid.is_some()),
@@ -56,9 +55,4 @@ pub(super) fn saved_file(args: &Rewind) -> Option<(&Path, Direction)> {
         (None, Some(file)) => Some((file, Direction::Undo)),
         (None, None) => None,
     }
-}
-
-/// The highest transaction ID that `--tid` or `--before` keeps.
-pub(super) fn last_tid(args: &Rewind) -> Option<u64> {
-    args.tid.or(args.before.map(|tid| tid.saturating_sub(1)))
 }

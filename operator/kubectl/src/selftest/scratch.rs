@@ -3,17 +3,16 @@
 use std::time::Duration;
 
 use kube::ResourceExt as _;
-use kube::api::{Api, DeleteParams, Preconditions};
 use serde_json::{Value, json};
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 use tokio::time::{Instant, sleep};
 
 use super::manifests::LABEL;
 use super::report::{Finding, Step};
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::ApiClient;
 use crate::cluster::condition;
 use crate::error::{Error, Result};
-use crate::limits::{API_CALL_MS, SELFTEST_OPERATOR_MS, SELFTEST_STEP_MS, WAIT_POLL_MS, ms};
+use crate::limits::{SELFTEST_OPERATOR_MS, SELFTEST_STEP_MS, WAIT_POLL_MS, ms};
 
 pub(super) const CHECK_OPERATOR: &str = "check that the operator's pods run, that watchNamespaces includes this namespace, and the operator's log";
 
@@ -143,25 +142,7 @@ impl<'a> Scratch<'a> {
 
     /// Deletes the cluster, and waits for Kubernetes to delete what it owns.
     pub async fn remove(&self) -> Step {
-        let clusters: Api<StandbyCluster> =
-            Api::namespaced(self.client.kube.clone(), &self.namespace);
-        let only_this = Preconditions {
-            uid: self.cluster.uid(),
-            resource_version: None,
-        };
-        let parameters = DeleteParams::background().preconditions(only_this);
-        let delete = async {
-            match clusters.delete(&self.name, &parameters).await {
-                Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
-                deleted => deleted.map(drop),
-            }
-        };
-        let call = ApiCall::new(
-            "delete",
-            "standbyclusters.standby.dev",
-            Some(&self.namespace),
-        );
-        with_timeout(API_CALL_MS, call, delete).await?;
+        self.client.delete(&self.cluster, None).await?;
         retry(ms(SELFTEST_STEP_MS), async || {
             if self
                 .client

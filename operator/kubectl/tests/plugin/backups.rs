@@ -14,12 +14,12 @@ const SAMPLE: &str = concat!(
     "/../../docs/samples/backup.yaml"
 );
 
-fn condition(kind: &str, status: &str, reason: &str, message: &str) -> Value {
+pub fn condition(kind: &str, status: &str, reason: &str, message: &str) -> Value {
     json!({"type": kind, "status": status, "reason": reason, "message": message,
            "lastTransitionTime": "2026-11-21T09:00:00Z"})
 }
 
-fn backed_up() -> Value {
+pub fn backed_up() -> Value {
     let mut cluster = healthy();
     let message = "writes are archived to s3://backups/standby";
     let patch = json!({
@@ -34,6 +34,8 @@ fn backed_up() -> Value {
                 "lastBase": "2026-11-21T02:00:00Z",
                 "restorable": [{"history": 0, "from": "2026-11-20T02:00:00.120000Z",
                                 "until": "2026-11-21T11:59:52.004000Z"}],
+                "predecessors": [{"clusterId": "beef", "history": 0,
+                    "from": "2026-11-18T02:00:00.000000Z", "until": "2026-11-20T01:00:00.000000Z"}],
                 "bases": [
                     {"name": "second", "history": 0, "time": "2026-11-21T02:00:00Z",
                      "revision": 52_113, "bytes": 42_000_000},
@@ -47,7 +49,18 @@ fn backed_up() -> Value {
     cluster
 }
 
-async fn manifest(server: &Server, line: &str) -> Value {
+/// A server with `cluster` and the Secrets that it names.
+pub fn with_secret(cluster: Value) -> Server {
+    let server = Server::with(&[cluster]);
+    for name in ["s3", "tenants"] {
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}});
+        let path = format!("/api/v1/namespaces/shop/secrets/{name}");
+        server.with_state(|state| state.objects.insert(path, secret));
+    }
+    server
+}
+
+pub async fn manifest(server: &Server, line: &str) -> Value {
     let (printed, code) = run(server, line).await.expect("the command succeeds");
     assert_eq!(code, 0, "{printed}");
     serde_yaml::from_str(&printed).expect("YAML")
@@ -61,6 +74,7 @@ fn backups_and_status_show_what_can_be_restored() {
         "2026-11-20T02:00:00.120Z  2026-11-21T11:59:52.004Z  0",
         "second  2026-11-21T02:00:00Z  52113     40.0MiB  never",
         "first   2026-11-20T02:00:00Z  17004     8.7KiB   32h ago",
+        "2026-11-18T02:00:00.000Z  2026-11-20T01:00:00.000Z  0        beef",
         "True, Archiving",
     ] {
         assert!(text.contains(part), "{part:?} is not in\n{text}");
@@ -82,7 +96,7 @@ async fn every_verb_refuses_a_cluster_without_backups() {
 
 #[tokio::test]
 async fn each_backup_request_has_a_new_value() {
-    let server = Server::with(&[backed_up()]);
+    let server = with_secret(backed_up());
     for line in ["backup", "backup", "backup --verify"] {
         run(&server, line).await.expect("the command succeeds");
     }
@@ -98,7 +112,7 @@ async fn each_backup_request_has_a_new_value() {
 
 #[tokio::test]
 async fn restore_prints_the_spec_of_the_source_with_a_bootstrap() {
-    let server = Server::with(&[backed_up()]);
+    let server = with_secret(backed_up());
     let line = "restore old --from shop/db -n bank --time 2026-11-21T12:30:00+02:00";
     let printed = manifest(&server, line).await;
     assert_eq!(
@@ -198,7 +212,7 @@ async fn restore_waits_for_a_ready_cluster_or_a_failure() {
         (json!([restored, ready]), "done: restored revision 7", 0),
         (json!([failed]), "refused: WrongKey: no key k1", 4),
     ] {
-        let server = Server::with(&[backed_up()]);
+        let server = with_secret(backed_up());
         server.with_state(|state| {
             let steps = [json!([]), json!([restored]), last];
             state.script = steps
@@ -218,7 +232,7 @@ async fn restore_waits_for_a_ready_cluster_or_a_failure() {
 
 #[tokio::test]
 async fn restore_never_changes_an_existing_cluster() {
-    let server = Server::with(&[backed_up()]);
+    let server = with_secret(backed_up());
     let error = error(&server, "restore db --from db --apply").await;
     assert_eq!(error.to_string(), "refused: shop/db exists already");
     assert!(server.patches().is_empty());
@@ -230,7 +244,7 @@ async fn only_a_successor_keeps_retention_and_protection() {
     let spec = json!({"deletionProtection": true, "backup": {"onCreate": "RestoreIfPresent"}});
     merge(&mut cluster, &json!({"spec": spec}));
     let cluster_text = cluster.to_string();
-    let server = Server::with(&[cluster]);
+    let server = with_secret(cluster);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, cluster_text).unwrap();
     let saved = format!("new --from-file {}", file.path().display());
@@ -250,7 +264,7 @@ async fn only_a_successor_keeps_retention_and_protection() {
 
 #[tokio::test]
 async fn restore_refuses_the_name_of_retained_pvcs() {
-    let server = Server::with(&[backed_up()]);
+    let server = with_secret(backed_up());
     let labels = json!({"standby.dev/cluster": "new"});
     let pvc = json!({"metadata": {"name": "new-1", "namespace": "shop", "labels": labels}});
     let path = "/api/v1/namespaces/shop/persistentvolumeclaims/new-1";
@@ -304,7 +318,7 @@ const EXCLUSIVE: [&str; 8] = [
 
 #[tokio::test]
 async fn a_copy_takes_nothing_that_its_source_holds() {
-    let server = Server::with(&[exclusive()]);
+    let server = with_secret(exclusive());
     for line in ["restore new --from db", "restore db --from shop/db -n bank"] {
         let spec = &manifest(&server, line).await["spec"];
         for part in EXCLUSIVE {
@@ -329,7 +343,7 @@ async fn a_copy_takes_nothing_that_its_source_holds() {
 
 #[tokio::test]
 async fn a_successor_keeps_the_addresses_of_its_source() {
-    let server = Server::with(&[exclusive()]);
+    let server = with_secret(exclusive());
     let spec = manifest(&server, "restore db --from db").await["spec"].to_string();
     for part in EXCLUSIVE {
         assert!(spec.contains(part), "{part} is not in {spec}");
@@ -343,7 +357,7 @@ async fn a_copy_restores_with_an_account_that_the_cloud_trusts() {
         json!({"serviceAccountAnnotations": {"role": "backups"}, "podLabels": {"use": "true"}});
     let store = json!({"url": "s3://backups", "workloadIdentity": identity});
     cluster["spec"]["backup"]["store"] = store;
-    let server = Server::with(&[cluster]);
+    let server = with_secret(cluster);
     let account = "/spec/bootstrap/restore/store/workloadIdentity";
     let beside = manifest(&server, "restore new --from db").await;
     let borrowed = json!({"serviceAccountName": "db-backup", "podLabels": {"use": "true"}});
@@ -367,7 +381,7 @@ async fn a_restore_gets_volumes_as_large_as_those_of_its_source_have_grown() {
     const PVCS: &str = "/api/v1/namespaces/shop/persistentvolumeclaims";
     let mut cluster = backed_up();
     cluster["spec"]["storage"]["maxSize"] = json!("100Gi");
-    let server = Server::with(&[cluster]);
+    let server = with_secret(cluster);
     for (grown, expected) in [("9Gi", "10Gi"), ("23040Mi", "23040Mi"), ("1Ti", "100Gi")] {
         let pvc = json!({"metadata": {"name": "db-2"}, "spec": {"resources": {"requests": {"storage": grown}}}});
         server.with_state(|state| state.objects.insert(format!("{PVCS}/db-2"), pvc));

@@ -1,5 +1,6 @@
 //! Plugin tests: output against snapshots, and API calls against an in-memory API server.
 
+mod archives;
 mod backups;
 mod connect;
 mod cutover;
@@ -10,6 +11,7 @@ mod kubeconfig;
 mod operator;
 mod output;
 mod report;
+mod restore;
 mod rewind;
 mod scrubs;
 mod selftest;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::Parser;
+use http::Method;
 use json_patch::merge;
 use serde_json::{Value, json};
 use standby_kubectl::cli::Arguments;
@@ -14,9 +15,15 @@ use standby_kubectl::output::Output;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::fixtures::healthy;
+use crate::backups::condition;
+use crate::fixtures::{healthy, typed};
 use crate::output::assert_snapshot;
-use crate::server::Server;
+use crate::server::{CLUSTERS, Server};
+
+/// Hours of 2026-01-01 in UTC, which the scripted node knows exactly, roughly and ambiguously.
+const NINE_MS: &str = "1767258000000";
+const TEN_MS: &str = "1767261600000";
+const ELEVEN_MS: &str = "1767265200000";
 
 fn cluster(patch: &Value) -> Value {
     let mut cluster = healthy();
@@ -82,7 +89,15 @@ async fn serve(stream: TcpStream, nodes: Nodes, writes: Arc<AtomicUsize>) -> std
                 return Ok(());
             }
         }
-        let (status, body) = if head.starts_with("GET") {
+        let (status, body) = if let Some(rest) = head.strip_prefix("GET /standby/revision?") {
+            let dated = match rest.split(' ').next() {
+                Some(NINE_MS) => json!({"found": {"revision": 4711, "doubtMs": 0}}),
+                Some(TEN_MS) => json!({"found": {"revision": 4711, "doubtMs": 1_500}}),
+                Some(ELEVEN_MS) => json!({"ambiguous": {"candidates": [4711, 4750]}}),
+                _ => json!("unknown"),
+            };
+            (200, json!({"result": dated}))
+        } else if head.starts_with("GET") {
             let load = u8::from(nodes == Nodes::Busy);
             let top = json!({"watchers": 20 * load, "writes": load});
             (200, json!({"result": top}))
@@ -112,6 +127,10 @@ fn parse(line: &str) -> std::result::Result<Arguments, clap::Error> {
 
 /// Runs `rewind` with these arguments, and returns its output and the number of writes.
 async fn run(clusters: &[Value], line: &str, nodes: Nodes) -> Result<(String, usize)> {
+    run_on(&Server::with(clusters), line, nodes).await
+}
+
+async fn run_on(server: &Server, line: &str, nodes: Nodes) -> Result<(String, usize)> {
     let serial = if nodes == Nodes::Partitioned {
         '2'
     } else {
@@ -130,7 +149,7 @@ async fn run(clusters: &[Value], line: &str, nodes: Nodes) -> Result<(String, us
         }
     });
     let arguments = parse(line).expect("the command line is valid");
-    let mut client = Server::with(clusters).client();
+    let mut client = server.client();
     let mut printed = Vec::new();
     client.kubectl.program = "sh".into();
     client.kubectl.flags = ["-c", &script, "kubectl"].map(Into::into).into();
@@ -202,6 +221,124 @@ async fn apply_is_refused_beside_other_clients_or_if_they_cannot_be_ruled_out() 
     assert_refused(&format!("{apply} --undo {}", file.display())).await;
 }
 
+#[tokio::test]
+async fn a_time_in_the_history_needs_no_copy_and_a_rough_one_says_so() {
+    let server = Server::with(&[cluster(&json!({}))]);
+    for (time, is_rough) in [
+        ("2026-01-01T09:00:00Z", false),
+        ("2026-01-01T10:00:00Z", true),
+    ] {
+        let line = format!("db --prefix /shop/ --time {time}");
+        let (text, _) = run_on(&server, &line, Nodes::Idle).await.unwrap();
+        assert!(
+            text.contains(&format!("revision 4711, as of {time}")),
+            "{text}"
+        );
+        assert!(
+            text.ends_with(&format!("--time {time} --apply --cluster shop/db\n")),
+            "{text}"
+        );
+        assert_eq!(
+            text.contains("writes of the 1.5s before it"),
+            is_rough,
+            "{text}"
+        );
+    }
+    assert_eq!(calls(&server, &Method::POST), 0);
+}
+
+fn calls(server: &Server, method: &Method) -> usize {
+    server.with_state(|state| {
+        state
+            .calls
+            .iter()
+            .filter(|call| call.method == method)
+            .count()
+    })
+}
+
+/// The clusters other than `db`.
+fn copies(server: &Server) -> Vec<Value> {
+    server.with_state(|state| {
+        let all = state.objects.iter();
+        let copies = all.filter(|(path, _)| **path != format!("{CLUSTERS}/db"));
+        copies.map(|(_, copy)| copy.clone()).collect()
+    })
+}
+
+/// A server with `db`, on which every copy gets these conditions.
+fn restoring(conditions: &Value) -> Server {
+    let server = Server::with(&[cluster(&json!({}))]);
+    let mut status = healthy()["status"].take();
+    status["conditions"] = conditions.clone();
+    server.with_state(|state| state.on_create = Some(json!({"status": status})));
+    server
+}
+
+fn ready() -> Value {
+    let restored = condition("Restored", "True", "Restored", "restored revision 5");
+    json!([restored, condition("Ready", "True", "ClusterIsReady", "")])
+}
+
+#[tokio::test]
+async fn the_preview_and_the_apply_share_a_scratch_copy_which_is_then_deleted() {
+    let server = restoring(&ready());
+    let rewind = async |line: &str| {
+        let line = format!("shop/db --prefix /shop/ -q {line}");
+        run_on(&server, &line, Nodes::Idle).await.unwrap().0
+    };
+    rewind("--revision 5").await;
+    let time = "--time 2026-01-01T08:00:00Z";
+    let text = rewind(time).await;
+    assert!(text.contains("Target   shop/db-rewind-"), "{text}");
+    // The copy of the first preview has made way.
+    let [copy] = &copies(&server)[..] else {
+        panic!("{:?}", copies(&server));
+    };
+    let target = &copy["spec"]["bootstrap"]["restore"]["target"];
+    assert_eq!(*target, json!({"time": "2026-01-01T08:00:00Z"}));
+    let expiry = typed(copy).expiry().expect("a scratch copy");
+    assert!(expiry.duration_since(jiff::Timestamp::now()).as_mins() <= 60);
+
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("saved");
+    rewind(&format!(
+        "{time} --apply --cluster shop/db -f {}",
+        file.display()
+    ))
+    .await;
+    assert_eq!(calls(&server, &Method::POST), 2);
+    assert_eq!(copies(&server), [Value::Null; 0]);
+}
+
+#[tokio::test]
+async fn a_copy_whose_restore_fails_or_takes_too_long_is_deleted() {
+    let failed = condition("Stalled", "True", "RestoreFailed", "WrongKey: no key k1");
+    for (conditions, cause) in [(json!([failed]), "no key k1"), (json!([]), "within 1 s")] {
+        let server = restoring(&conditions);
+        let line = "db --all --revision 5 -q --timeout 1s";
+        let error = run_on(&server, line, Nodes::Idle).await.unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+        assert_eq!(calls(&server, &Method::POST), 1);
+        assert_eq!(copies(&server), [Value::Null; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_copy_that_another_rewind_uses_stays() {
+    let server = restoring(&ready());
+    let rewind = async |line| run_on(&server, line, Nodes::Idle).await.unwrap();
+    rewind("db --all -q --revision 5").await;
+    server.with_state(|state| {
+        for cluster in state.objects.values_mut() {
+            let in_use = json!({"metadata": {"labels": {"standby.dev/previewed-for": null}}});
+            merge(cluster, &in_use);
+        }
+    });
+    rewind("db --all -q --revision 6").await;
+    assert_eq!(copies(&server).len(), 2);
+}
+
 /// A cluster whose `spec.bootstrap` asks for a restore.
 fn copy(name: &str, conditions: &Value) -> Value {
     let bootstrap = json!({"restore": {"store": {"url": "s3://backups/standby"}}});
@@ -249,13 +386,19 @@ async fn each_refusal_names_its_cause_and_its_cure() {
         cluster(&json!({"metadata": {"name": "bare"}, "spec": {"backup": null}})),
         cluster(&json!({"metadata": {"name": "idle"}, "spec": {"hibernated": true}})),
     ];
-    let restore = "`kubectl standby restore db-copy -n shop --from db";
-    let revision = format!("{restore} --revision 5 --apply");
-    let time = format!("{restore} --time 2026-12-01T09:30:00Z");
     for (line, code, part) in [
-        ("db --all --revision 5", 4, &*revision),
         ("db --all --revision 4791", 4, "the last is 4790"),
-        ("db --all --time 2026-12-01T09:30:00Z", 4, &time),
+        (
+            "db --all --time 2026-01-01T11:00:00Z",
+            4,
+            "from 4711 to 4750",
+        ),
+        ("db --all --time 2999-01-01T00:00:00Z", 4, "in the future"),
+        (
+            "bare --all --time 2026-01-01T08:00:00Z",
+            4,
+            "does not reach back",
+        ),
         ("bare --all --revision 5", 4, "has no spec.backup"),
         (
             "db --all --revision 4711 --apply --cluster test/db",

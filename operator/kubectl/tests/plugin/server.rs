@@ -47,6 +47,8 @@ pub struct State {
     pub script: VecDeque<Value>,
     /// Reacts to each patch, for requests whose value a script cannot know.
     pub on_patch: Option<Reaction>,
+    /// A merge patch for each object that is created.
+    pub on_create: Option<Value>,
     /// Events returned by the next watch.
     pub events: Vec<Value>,
     pub calls: Vec<Call>,
@@ -175,9 +177,14 @@ impl State {
             return json_of(200, object);
         }
         let kind = path.rsplit('/').next().unwrap_or_default();
-        let list = !["standbyclusters", "standbyviews", "secrets"]
-            .iter()
-            .any(|kind| path.contains(&format!("/{kind}/")));
+        let list = ![
+            "standbyclusters",
+            "standbyviews",
+            "secrets",
+            "persistentvolumeclaims",
+        ]
+        .iter()
+        .any(|kind| path.contains(&format!("/{kind}/")));
         let is_api_group = path.matches('/').count() == 2;
         if list && !is_api_group {
             let items: Vec<&Value> = self
@@ -201,9 +208,18 @@ impl State {
         if self.objects.contains_key(&path) {
             return failure(409, "AlreadyExists", "already exists");
         }
-        self.objects.insert(path, call.body.clone());
+        let mut object = call.body.clone();
+        if let Some((_, manager)) = call.query.split_once("fieldManager=") {
+            object["metadata"]["creationTimestamp"] = json!("2026-11-21T12:00:00Z");
+            object["metadata"]["managedFields"] =
+                json!([{"manager": manager, "operation": "Update", "fieldsV1": {"f:spec": {}}}]);
+        }
+        if let Some(patch) = &self.on_create {
+            merge(&mut object, patch);
+        }
+        self.objects.insert(path, object.clone());
         self.patched = true;
-        json_of(201, &call.body)
+        json_of(201, &object)
     }
 
     fn patch(&mut self, call: &Call) -> Response<Body> {

@@ -1,0 +1,154 @@
+//! `backups --unowned` and `--delete`: the archives that deleted clusters have left in a store.
+//!
+//! Only a cluster's archiver can reach the store, so `standby-node archives` runs in its pod.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use kube::ResourceExt as _;
+use serde::Serialize;
+use serde_json::Value;
+use standby_api::backup::CONDITION_RESTORED;
+use standby_api::reasons::BackupReason;
+use standby_api::{StandbyCluster, names};
+use standby_diagnosis::archives::Summary;
+use tokio::process::Command;
+use tokio::time::timeout;
+
+use crate::cli::Backups;
+use crate::client::{ApiCall, ApiClient, items};
+use crate::cluster::{backup_spec, condition, full_name};
+use crate::document::Header;
+use crate::error::{Error, Result};
+use crate::limits::{ARCHIVES_MS, ms};
+use crate::request::check_confirmation;
+use crate::restore::list_pvcs;
+use crate::text::one_line;
+
+/// The archiver's flags that give access to the store, apart from `--url`.
+const STORE_FLAGS: [&str; 7] = [
+    "--addressing",
+    "--ca-dir",
+    "--credentials-dir",
+    "--endpoint",
+    "--region",
+    "--volume-dir",
+    "--workload-identity",
+];
+
+/// Output of `backups --unowned` and `--delete`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct ArchivesDocument {
+    #[serde(flatten)]
+    pub header: Header,
+    /// The archive that was deleted, as `NAME/ID`.
+    pub deleted: Option<String>,
+    /// The archives without a cluster that remain.
+    pub unowned: Vec<Summary>,
+}
+
+pub(crate) async fn run(
+    api: &ApiClient,
+    cluster: &StandbyCluster,
+    args: &Backups,
+) -> Result<ArchivesDocument> {
+    backup_spec(cluster)?;
+    let namespace = cluster.namespace().unwrap_or_default();
+    let clusters = api.list(Some(&namespace)).await?;
+    // A retained PVC gives its ID to the next cluster with its name, which continues the archive.
+    let pvcs = list_pvcs(api, &namespace, names::LABEL_CLUSTER).await?;
+    let of_pvcs =
+        (pvcs.iter()).filter_map(|pvc| pvc.annotations().get(names::ANNOTATION_CLUSTER_ID));
+    let backups = (clusters.iter()).filter_map(|other| other.status.as_ref()?.backup.as_ref());
+    let owned: BTreeSet<_> = of_pvcs
+        .chain(backups.map(|backup| &backup.cluster_id))
+        .collect();
+    if let (Some(archive), Some(confirm)) = (&args.delete, &args.confirm) {
+        check_confirmation(cluster, confirm)?;
+        check_is_unused(archive, &owned, &clusters)?;
+        exec(api, cluster, Some(archive)).await?;
+    }
+    let listed = exec(api, cluster, None).await?;
+    let mut unowned: Vec<Summary> =
+        serde_json::from_slice(&listed).map_err(|error| Error::Api {
+            what: "the list of archives".to_owned(),
+            message: error.to_string(),
+        })?;
+    unowned.retain(|archive| !owned.contains(&archive.cluster_id));
+    Ok(ArchivesDocument {
+        header: Header::of("Archives", cluster),
+        deleted: args.delete.clone(),
+        unowned,
+    })
+}
+
+fn check_is_unused(
+    archive: &str,
+    owned: &BTreeSet<&String>,
+    clusters: &[StandbyCluster],
+) -> Result<()> {
+    let is_restoring = |cluster: &&StandbyCluster| {
+        let status = cluster.status.as_ref();
+        let restored = status.and_then(|status| condition(status, CONDITION_RESTORED));
+        status.is_none()
+            || restored.is_some_and(|now| now.reason == BackupReason::Restoring.as_str())
+    };
+    let (why, suggestion) = if owned.iter().any(|id| archive.ends_with(&format!("/{id}"))) {
+        let why = format!("{archive} belongs to a cluster, or to its retained PVCs");
+        (why, "--unowned lists the archives that can be deleted")
+    } else if let Some(cluster) = clusters.iter().find(is_restoring) {
+        let why = format!("{} may be reading {archive}", full_name(cluster));
+        (why, "wait until that cluster has started")
+    } else {
+        return Ok(());
+    };
+    let suggestion = Some(suggestion.to_owned());
+    Err(Error::Refused { why, suggestion })
+}
+
+/// The archiver's flags for its store, with the URL of the namespace in place of the cluster's.
+fn store_flags(pod: &Value) -> Vec<String> {
+    let arguments = items(&pod["spec"]["containers"]).iter();
+    let archiver = arguments.filter(|container| container["name"] == "backup");
+    let arguments = archiver.flat_map(|container| items(&container["args"]));
+    let flag = |argument: &Value| {
+        // The operator has escaped the text for the kubelet.
+        let argument = argument.as_str()?.replace("$$", "$");
+        match argument.split('=').next()? {
+            "--url" => Some(argument.rsplit_once('/')?.0.to_owned()),
+            name => STORE_FLAGS.contains(&name).then(|| argument.clone()),
+        }
+    };
+    arguments.filter_map(flag).collect()
+}
+
+/// Lists the archives or deletes one, and returns the output.
+async fn exec(api: &ApiClient, cluster: &StandbyCluster, delete: Option<&str>) -> Result<Vec<u8>> {
+    let namespace = cluster.namespace().unwrap_or_default();
+    let name = format!("{}-backup", cluster.name_any());
+    let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
+    let call = ApiCall::new("get", "pods", Some(&namespace));
+    let pod: Value = api.raw(call, &path).await?;
+    let finished = Command::new(&api.kubectl.program)
+        .args(&api.kubectl.flags)
+        .args(["exec", "--namespace", &namespace, "--container", "backup"])
+        .args([&format!("pod/{name}"), "--", "/standby-node", "archives"])
+        .args(store_flags(&pod))
+        .args(delete.map(|archive| format!("--delete={archive}")))
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .output();
+    let message = match timeout(ms(ARCHIVES_MS), finished).await {
+        Ok(Ok(output)) if output.status.success() => return Ok(output.stdout),
+        Ok(Ok(output)) => {
+            let text = String::from_utf8_lossy(&output.stderr);
+            let cause = text.lines().find_map(|line| line.strip_prefix("error: "));
+            one_line(cause.unwrap_or(text.trim()))
+        }
+        Ok(Err(error)) => format!("cannot run kubectl: {error}"),
+        Err(_) => format!("no result within {:?}", ms(ARCHIVES_MS)),
+    };
+    let what = format!("pod {namespace}/{name}");
+    Err(Error::Api { what, message })
+}

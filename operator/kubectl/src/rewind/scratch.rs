@@ -1,0 +1,179 @@
+//! Restores a backup as a scratch copy, for a rewind to a target that the history no longer has.
+//!
+//! The copy's name follows from the cluster and the target, so the apply finds the preview's copy. Its
+//! expiry is extended while a command uses it, so the operator deletes it if this process is lost.
+
+use std::convert::Infallible;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use kube::ResourceExt as _;
+use serde_json::json;
+use standby_api::backup::ANNOTATION_EXPIRES_AT;
+use standby_api::{OrderOutcome, StandbyCluster};
+use standby_rewind::zeo::time_before;
+use tokio::time::sleep;
+
+use crate::cli::{Restore, Rewind};
+use crate::client::ApiClient;
+use crate::cluster::full_name;
+use crate::error::{Error, Result};
+use crate::limits::{REWIND_COPY_LIFE_MS, REWIND_COPY_RENEW_MS, ms};
+use crate::output::ProgressLine;
+use crate::restore::{self, expiry_after};
+use crate::terminal::interrupted;
+
+/// The label of a copy that no command uses. Its value is the name of the cluster to rewind.
+const LABEL_IDLE: &str = "standby.dev/previewed-for";
+/// What the suffix of a copy's name leaves for the cluster's.
+const NAME_PREFIX_MAX: usize = 24;
+
+pub(super) struct Scratch<'a> {
+    /// A client for the cluster's namespace.
+    api: ApiClient,
+    cluster: &'a StandbyCluster,
+    request: Restore,
+    progress: ProgressLine,
+}
+
+impl<'a> Scratch<'a> {
+    /// `None` if the cluster has no backups, or the flags name no point in its history.
+    pub fn new(api: &ApiClient, cluster: &'a StandbyCluster, args: &Rewind) -> Option<Self> {
+        // A restore can stop after a transaction, but not before one.
+        let time = args.time.or(args.before.map(time_before));
+        let has_target = time.is_some() || args.revision.is_some() || args.tid.is_some();
+        let subject = (cluster.uid(), time, args.revision, args.tid);
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(subject) >> 32;
+        let request = Restore {
+            name: format!("{:.NAME_PREFIX_MAX$}-rewind-{hash:08x}", cluster.name_any()),
+            time,
+            revision: args.revision,
+            tid: args.tid,
+            scratch: true,
+            timeout: args.timeout,
+            ..Restore::default()
+        };
+        (has_target && cluster.spec.backup.is_some()).then(|| Self {
+            api: ApiClient {
+                namespace: cluster.namespace().unwrap_or_default(),
+                ..api.clone()
+            },
+            cluster,
+            request,
+            progress: ProgressLine::new(!args.quiet),
+        })
+    }
+
+    /// Runs `work` on the restored copy. The copy is kept for the next command after a preview or a
+    /// refusal, and deleted otherwise. `cause` says why the history does not suffice.
+    pub async fn lend<T>(
+        mut self,
+        cause: &str,
+        is_preview: bool,
+        work: impl AsyncFnOnce(&StandbyCluster) -> Result<T>,
+    ) -> Result<T> {
+        let (api, name) = (self.api.clone(), self.request.name.clone());
+        self.progress
+            .show(&format!("{cause}, so a backup is restored as {name}"));
+        let mut is_restored = false;
+        let used = Box::pin(async {
+            let copy = self.restore().await?;
+            is_restored = true;
+            work(&copy).await
+        });
+        let result = tokio::select! {
+            // If `work` notices the signal, it knows better what has been written.
+            biased;
+            result = used => result,
+            never = keep_alive(&api, &name) => match never {},
+            () = interrupted() => Err(Error::Interrupted("nothing was written".to_owned())),
+        };
+        let is_needed = match &result {
+            Ok(_) => is_preview,
+            Err(error) => is_restored && matches!(error.exit_code(), 4 | 6),
+        };
+        let outcome = self.release(is_needed).await.unwrap_or_else(|error| {
+            Some(format!(
+                "the operator deletes {name} within an hour: {error}"
+            ))
+        });
+        if let Some(outcome) = outcome {
+            ProgressLine::new(true).show(&outcome);
+        }
+        result
+    }
+
+    async fn restore(&mut self) -> Result<StandbyCluster> {
+        let (api, name) = (&self.api, &self.request.name);
+        let (mut manifest, _) = restore::prepare(api, self.cluster.clone(), &self.request).await?;
+        manifest["metadata"]["annotations"][ANNOTATION_EXPIRES_AT] =
+            expiry_after(REWIND_COPY_LIFE_MS).into();
+        // The copies of earlier previews would hold their resources until they expire.
+        for other in api.list(Some(&api.namespace)).await? {
+            let is_idle = other.labels().get(LABEL_IDLE) == Some(&self.cluster.name_any());
+            if is_idle && other.expiry().is_some() && other.name_any() != *name {
+                api.delete(&other, other.resource_version()).await?;
+            }
+        }
+        let wanted = serde_json::from_value(manifest)?;
+        let (copy, is_new) =
+            restore::create(api, self.cluster, &wanted, &mut self.progress).await?;
+        if !is_new {
+            extend(api, &copy, None).await?;
+        }
+        let finished = restore::wait(api, name, self.request.timeout, &mut self.progress).await;
+        let (copy, outcome) = finished.map_err(|error| match error {
+            // Unlike other requests, this one does not remain in place.
+            Error::WaitTimeout { .. } => Error::Refused {
+                why: error.to_string(),
+                suggestion: Some("remove that cause, or raise --timeout".to_owned()),
+            },
+            error => error,
+        })?;
+        if outcome.outcome != OrderOutcome::Done {
+            let why = format!("the backup cannot be restored: {}", outcome.reason);
+            let suggestion = None;
+            return Err(Error::Refused { why, suggestion });
+        }
+        self.progress.show(&outcome.reason);
+        Ok(copy)
+    }
+
+    /// Deletes the copy or marks it as idle. Returns what the user must know of a copy that stays.
+    async fn release(&self, is_needed: bool) -> Result<Option<String>> {
+        let found = self
+            .api
+            .get(&self.api.namespace, &self.request.name)
+            .await?;
+        let Some(copy) = found.filter(|copy| copy.expiry().is_some()) else {
+            return Ok(None);
+        };
+        if !is_needed {
+            return self.api.delete(&copy, None).await.map(|()| None);
+        }
+        extend(&self.api, &copy, Some(self.cluster.name_any())).await?;
+        Ok(Some(format!(
+            "the copy {} stays for an hour, for the next rewind to this target",
+            full_name(&copy)
+        )))
+    }
+}
+
+/// Restarts the life of a copy, and sets or removes its [`LABEL_IDLE`].
+async fn extend(api: &ApiClient, copy: &StandbyCluster, idle: Option<String>) -> Result<()> {
+    let patch = json!({"metadata": {
+        "uid": copy.uid(),
+        "labels": {LABEL_IDLE: idle},
+        "annotations": {ANNOTATION_EXPIRES_AT: expiry_after(REWIND_COPY_LIFE_MS)},
+    }});
+    api.patch(copy, &patch).await.map(drop)
+}
+
+async fn keep_alive(api: &ApiClient, name: &str) -> Infallible {
+    loop {
+        sleep(ms(REWIND_COPY_RENEW_MS)).await;
+        // The life outlasts many failed attempts.
+        if let Ok(Some(copy)) = api.get(&api.namespace, name).await {
+            let _ = extend(api, &copy, None).await;
+        }
+    }
+}
