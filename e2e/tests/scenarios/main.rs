@@ -75,7 +75,7 @@ scenarios! {
     clients::connect: AllFailures.both_interfaces(),
     clients::ha_failover: AllFailures.etcd_only(),
     clients::hosted_api_server: AllFailures.etcd_only(),
-    clients::declared_users: AllFailures.etcd_only(),
+    clients::declared_users: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     clients::relay_sidecar: AllFailures.both_interfaces().timeout(clients::relay_sidecar::TIMEOUT).also_on_member_ports(),
 
     harness::zeo_checker: AllFailures.without_operator(),

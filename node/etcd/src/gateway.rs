@@ -102,10 +102,9 @@ impl Gateway {
         let mut request = grpc_request(&parts, route, body);
         // Browsers send this header with every POST.
         let is_browser = parts.headers.contains_key(header::ORIGIN);
-        if let Some(peer) = parts.extensions.get::<Peer>()
-            && self.guard.counts_in_gateway(peer, is_browser)
-        {
-            request.extensions_mut().insert(peer.clone());
+        if let Some(peer) = parts.extensions.get::<Peer>() {
+            let peer = self.guard.in_gateway(peer, is_browser);
+            request.extensions_mut().insert(peer);
         }
         let Ok(mut response) = services.call(request).await;
         let listed = response.extensions_mut().remove::<ListingBody>();

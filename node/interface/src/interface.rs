@@ -223,6 +223,8 @@ pub struct ClientIdentity {
     pub common_name: Option<String>,
     /// Whether the client is another node of the cluster.
     pub is_node: bool,
+    /// Whether the certificate is a declared user's, and so must never have full access.
+    pub is_declared: bool,
 }
 
 /// What a ZEO server reports to the operator.

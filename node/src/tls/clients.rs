@@ -24,6 +24,9 @@ use crate::limits::{EXPIRED_CA_WARNING_EVERY_MS, TLS_POLL_MS, TLS_SESSIONS_MS};
 
 use files::Files;
 
+/// How a DNS name in a declared user's certificate ends. It only takes access away, so any CA may use it.
+const DECLARED_USER_SUFFIX: &str = ".user.standby.dev";
+
 /// A list of ALPN protocol names.
 type Alpn = &'static [&'static [u8]];
 
@@ -156,7 +159,9 @@ impl ClientPortTls {
         let loaded = self.loaded();
         let names_user = settings.trusts_cluster || settings.options.client_cert_auth;
         let leaf = chain.first().filter(|_| names_user);
+        let names = leaf.and_then(|leaf| certificate::dns_names(leaf).ok());
         ClientIdentity {
+            is_declared: (names.iter().flatten()).any(|name| name.ends_with(DECLARED_USER_SUFFIX)),
             common_name: leaf.and_then(|leaf| certificate::common_name(leaf)),
             is_node: loaded
                 .verifier

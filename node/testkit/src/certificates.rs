@@ -151,7 +151,10 @@ impl Certificates {
     }
 
     fn for_user(&self, common_name: Option<&str>) -> anyhow::Result<Pair> {
-        let mut params = CertificateParams::new(["client.test".to_owned()])?;
+        // A name that begins with `user-` gets the certificate of a declared user.
+        let declared = common_name.filter(|name| name.starts_with("user-"));
+        let host = declared.map(|name| format!("{name}.user.standby.dev"));
+        let mut params = CertificateParams::new([host.unwrap_or("client.test".to_owned())])?;
         // `runzeo` verifies strictly, and so requires this extension.
         params.use_authority_key_identifier_extension = true;
         params.distinguished_name = DistinguishedName::new();

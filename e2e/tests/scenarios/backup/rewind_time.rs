@@ -1,9 +1,9 @@
-//! Keys are deleted, and one `rewind --time` brings them back: from the history, from a backup, and from
-//! the backup of the cluster's predecessor. No scratch copy stays, even if the plugin is interrupted or lost.
+//! The scratch copies of `rewind --time`: previews share one, and none stays, even if the plugin is
+//! interrupted or lost. After a re-creation, the rewind reads the backup of the cluster's predecessor.
 
 use std::time::Duration;
 
-use etcd_client::DeleteOptions;
+use etcd_client::{DeleteOptions, ResponseHeader};
 use jiff::Timestamp;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Result, ensure};
@@ -11,17 +11,8 @@ use standby_e2e::load::records::Records;
 use standby_e2e::plugin::Plugin;
 
 use crate::runner::TestEnv;
-use crate::support::backups::{self, Store, plugin};
+use crate::support::backups::{self, Store, plugin, wait_until_no_copy_is_left};
 
-/// The log has a timestamp every 100 ms, so a target must be later than that after the last write.
-const CLOCK_MARGIN: Duration = Duration::from_millis(300);
-/// Waits until no object of a scratch copy is left, and fails with those that are.
-const NOTHING_IS_LEFT: &str = r#"for attempt in $(seq 90); do
-  all=$(kubectl get sbc,standbyviews,pods,pvc,services,secrets,networkpolicies --output name)
-  left=$(echo "$all" | grep -e /db-rewind- -e /look) || exit 0
-  sleep 1
-done
-echo "left: $left" >&2; exit 1"#;
 const COPY_EXISTS: &str = "for attempt in $(seq 90); do
   kubectl get sbc --output name | grep /db-rewind- && exit 0
   sleep 0.2
@@ -35,27 +26,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     backups::wait_until_archiving(&db).await?;
     let mut records = Records::new(100);
     records.write(&db.target().await?, 20).await?;
-    tokio::time::sleep(CLOCK_MARGIN).await;
-    let time = Timestamp::now();
+    let time = backups::time_between_writes().await;
     let preview = format!("rewind db --all --time {time}");
-    let rewind = async |file: &str, is_from_backup: bool| {
-        let file = store.directory.path().join(file);
-        let (namespace, file) = (&env.namespace, file.display());
-        let line = format!("{preview} --apply --cluster {namespace}/db --file {file} --timeout 4m");
-        let output = plugin(env, &line).await?;
-        let is_expected =
-            output.contains("20 to create") && output.contains("/db-rewind-") == is_from_backup;
-        ensure(is_expected, || output.clone())?;
-        records.expect_copy("db-rw", &db.target().await?).await?;
-        shell(NOTHING_IS_LEFT).await
-    };
-
-    delete_all(&db, false).await?;
-    Box::pin(rewind("history", false)).await?;
-
-    delete_all(&db, true).await?;
+    delete_with_history(&db).await?;
     interrupt(env, &preview).await?;
-    shell(NOTHING_IS_LEFT).await?;
+    wait_until_no_copy_is_left(env).await?;
     plugin(env, &preview).await?;
     let uids = "kubectl get sbc --selector standby.dev/scratch --output jsonpath={..metadata.uid}";
     let first = shell(uids).await?;
@@ -64,34 +39,33 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     ensure(!first.is_empty() && first == second, || {
         format!("the previews used the copies {first:?} and {second:?}")
     })?;
-    Box::pin(rewind("backup", true)).await?;
 
     // Without the plugin, the operator deletes a copy when it expires.
-    plugin(
-        env,
-        "restore look --from db --scratch --apply --wait --timeout 4m",
-    )
-    .await?;
+    let restore = "restore look --from db --scratch --apply --wait --timeout 4m";
+    plugin(env, restore).await?;
     let soon = Timestamp::now() + Duration::from_secs(3);
+    let expiry = format!("--overwrite standby.dev/expires-at={soon}");
     shell(&format!(
-        "kubectl annotate sbc look --overwrite standby.dev/expires-at={soon}"
+        "kubectl annotate sbc --selector standby.dev/scratch {expiry}"
     ))
     .await?;
-    shell(NOTHING_IS_LEFT).await?;
+    wait_until_no_copy_is_left(env).await?;
 
-    delete_all(&db, true).await?;
     Box::pin(recreate(env, &db, &store, &manifest)).await?;
-    Box::pin(rewind("predecessor", true)).await.map(drop)
+    let file = store.directory.path().join("undo");
+    let (namespace, file) = (&env.namespace, file.display());
+    let apply = format!("{preview} --apply --cluster {namespace}/db --file {file} --timeout 4m");
+    plugin(env, &apply).await?;
+    records.expect_copy("db-rw", &db.target().await?).await?;
+    wait_until_no_copy_is_left(env).await
 }
 
-/// Deletes every key, and with `compacts` also their history.
-async fn delete_all(db: &Database<'_>, compacts: bool) -> Result<()> {
+async fn delete_with_history(db: &Database<'_>) -> Result<()> {
     let mut client = db.target().await?.long_timeout_client().await?;
     let all = DeleteOptions::new().with_all_keys();
     let deleted = client.delete("", Some(all)).await?;
-    if let Some(header) = deleted.header().filter(|_| compacts) {
-        client.compact(header.revision(), None).await?;
-    }
+    let revision = deleted.header().map_or(0, ResponseHeader::revision);
+    client.compact(revision, None).await?;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use standby_api::backup::CONDITION_BACKED_UP;
 use standby_api::reasons::BackupReason;
 use standby_e2e::backups::{self, CONDITION_TIMEOUT};
 pub use standby_e2e::backups::{KEY, wait_until_restorable};
+use standby_e2e::command::poll_until;
 use standby_e2e::database::Database;
 use standby_e2e::error::{Error, Result};
 use standby_e2e::plugin::Plugin;
@@ -108,4 +109,28 @@ pub async fn wait_for(db: &Database<'_>, kind: &str, reason: BackupReason) -> Re
 pub async fn wait_until_archiving(db: &Database<'_>) -> Result<()> {
     let waited = wait_for(db, CONDITION_BACKED_UP, BackupReason::Archiving).await;
     waited.map(drop)
+}
+
+/// A time that is surely after the writes so far, and before the next ones.
+pub async fn time_between_writes() -> jiff::Timestamp {
+    // The log has a timestamp every 100 ms.
+    let margin = Duration::from_millis(300);
+    tokio::time::sleep(margin).await;
+    let time = jiff::Timestamp::now();
+    tokio::time::sleep(margin).await;
+    time
+}
+
+/// Waits until no object is left of a rewind's scratch copy, or of one named `look`.
+pub async fn wait_until_no_copy_is_left(env: &TestEnv) -> Result<()> {
+    let list = "kubectl get --output name \
+        sbc,standbyviews,pods,pvc,services,endpointslices,secrets,networkpolicies,pdb";
+    poll_until("the copy to go", CONDITION_TIMEOUT, async || {
+        let all = env.cluster.api.shell(&env.namespace, list).await;
+        let all = all.map_err(|error| error.to_string())?;
+        let is_copy = |name: &&str| name.contains("/db-rewind-") || name.contains("/look");
+        let left = Vec::from_iter(all.lines().filter(is_copy));
+        left.is_empty().then_some(()).ok_or(left.join(", "))
+    })
+    .await
 }

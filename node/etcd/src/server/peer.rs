@@ -10,12 +10,15 @@ use standby_interface::ClientIdentity;
 
 /// The client's common name in base64, on a forwarded request. Trusted only from a node.
 const FORWARDED_NAME: HeaderName = HeaderName::from_static("standby-client-cn");
+/// Present on a forwarded request whose client has a declared user's certificate.
+const FORWARDED_DECLARED: HeaderName = HeaderName::from_static("standby-client-declared");
 
 /// The extension of a request whose connection has a verified client certificate. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
     common_name: Option<Arc<str>>,
     is_node: bool,
+    is_declared: bool,
 }
 
 impl From<ClientIdentity> for Peer {
@@ -25,6 +28,7 @@ impl From<ClientIdentity> for Peer {
         Self {
             common_name: common_name.map(Arc::from),
             is_node,
+            is_declared: identity.is_declared,
         }
     }
 }
@@ -42,6 +46,20 @@ impl Peer {
         self.is_node
     }
 
+    /// Whether the client's certificate is a declared user's.
+    #[must_use]
+    pub const fn is_declared(&self) -> bool {
+        self.is_declared
+    }
+
+    /// A client that names no user, and is restricted like this one.
+    pub(crate) fn anonymous(&self) -> Self {
+        Self {
+            is_declared: self.is_declared,
+            ..Self::default()
+        }
+    }
+
     /// Marks a request that arrived on this peer's connection.
     pub(super) fn attach<B>(&self, request: &mut Request<B>) {
         let mut peer = self.clone();
@@ -50,6 +68,7 @@ impl Peer {
             let name = name.and_then(|name| STANDARD.decode(name).ok());
             let name = name.and_then(|name| String::from_utf8(name).ok());
             peer.common_name = name.map(Arc::from);
+            peer.is_declared = request.headers().contains_key(FORWARDED_DECLARED);
         }
         request.extensions_mut().insert(peer);
     }
@@ -57,12 +76,17 @@ impl Peer {
     /// Prepares a request for forwarding. Whatever the client put in the header is dropped.
     pub(crate) fn forward<B>(request: &mut Request<B>) {
         let peer = request.extensions().get::<Self>();
+        let is_declared = peer.is_some_and(Self::is_declared);
         let name = peer.and_then(Self::common_name);
         let name = name.and_then(|name| HeaderValue::try_from(STANDARD.encode(name)).ok());
         match name {
             Some(name) => request.headers_mut().insert(FORWARDED_NAME, name),
             None => request.headers_mut().remove(FORWARDED_NAME),
         };
+        if is_declared {
+            let value = HeaderValue::from_static("true");
+            request.headers_mut().insert(FORWARDED_DECLARED, value);
+        }
     }
 }
 

@@ -183,13 +183,10 @@ impl<R: Replication<Outcome>> DiagnosisService<R> {
     /// authentication, so that a client can log in without gRPC or the gateway.
     async fn authorize(&self, request: Request<()>) -> Result<Option<Caller>, EtcdError> {
         let guard = self.node.guard();
-        let Some((name, password)) = basic_login(request.headers()) else {
+        let enforced = guard.await_enforced().await?;
+        let Some((store, (name, password))) = enforced.zip(basic_login(request.headers())) else {
             let (who, ()) = Credentials::split(tonic::Request::from_http(request));
-            guard.await_enforced().await?;
             return Ok(guard.check(&who, root_role)?);
-        };
-        let Some(store) = guard.await_enforced().await? else {
-            return Ok(None);
         };
         let user = store
             .users

@@ -151,21 +151,16 @@ impl Guard {
         &self.declared_users
     }
 
-    /// Whether the operator's list has the user of `peer`'s certificate.
-    fn is_listed(&self, peer: &Peer) -> bool {
-        let name = peer.common_name();
-        name.is_some_and(|name| self.declared_users.any(|user| user.name == name))
-    }
-
-    /// Whether the certificate of `peer` names a user of the JSON gateway. In etcd it never does,
-    /// because any site can make a browser that holds one send requests. A declared user has no
-    /// other proof, so its certificate counts unless a browser presents it.
-    pub(crate) fn counts_in_gateway(&self, peer: &Peer, is_browser: bool) -> bool {
-        let Ok(Some(store)) = self.enforced() else {
-            return self.is_listed(peer);
-        };
-        let name = peer.common_name();
-        !is_browser && name.is_some_and(|name| store.is_declared(name))
+    /// Who `peer` is in the JSON gateway. In etcd a certificate names no user there, because any site
+    /// can make a browser that holds one send requests. A declared user has no other proof, so its
+    /// certificate counts unless a browser presents it.
+    pub(crate) fn in_gateway(&self, peer: &Peer, is_browser: bool) -> Peer {
+        let name = peer.common_name().filter(|_| !is_browser);
+        if name.is_some_and(|name| self.view.auth().get().is_declared(name)) {
+            peer.clone()
+        } else {
+            peer.anonymous()
+        }
     }
 
     /// The auth state; `None` while auth is off and may be.
@@ -204,10 +199,9 @@ impl Guard {
         who: &Credentials,
         rule: impl FnOnce(Access<'_>) -> Result<(), AuthError>,
     ) -> Result<Option<Caller>, AuthError> {
-        let is_listed = |peer| self.is_listed(peer);
         let store = match self.enforced() {
-            // A declared user's Secret may exist before auth is on, and must not open all keys.
-            Ok(None) if who.extensions.get().is_some_and(is_listed) => {
+            // Without auth there are no permissions, and this certificate must not open all keys.
+            Ok(None) if who.extensions.get().is_some_and(Peer::is_declared) => {
                 return Err(AuthError::NotReady);
             }
             Ok(None) => return Ok(None),

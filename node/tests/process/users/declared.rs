@@ -68,6 +68,29 @@ async fn no_path_bypasses_a_declared_users_permissions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declared_users_certificate_opens_nothing_while_auth_is_off() {
+    const REFUSED: &str = "authentication is required";
+    let started = LoopbackCluster::start_with_tls(binary(), &["mutual"; 3]).await;
+    let cluster = started.expect("start the cluster");
+    cluster.ha_client(2).await.expect("the HA port opens");
+    for port in [(0, cluster.client_url(0)), (2, cluster.node(2).ha_url())] {
+        let connected = connect_to(&cluster, port, Some("user-a"), ConnectOptions::new()).await;
+        let mut client = connected.expect("connect");
+        assert_refused(client.get("b", None).await, REFUSED);
+        assert_refused(client.put("b", "", None).await, REFUSED);
+        assert_refused(client.delete("b", None).await, REFUSED);
+        assert_refused(client.lease_grant(60, None).await, REFUSED);
+        assert_refused(client.compact(1, None).await, REFUSED);
+        assert_refused(client.user_add("root", "mine", None).await, REFUSED);
+        assert_refused(client.snapshot().await.map(drop), REFUSED);
+    }
+    for headers in ["", "Origin: https://example.org\r\n"] {
+        let response = post_as(&cluster, "user-a", "kv/range", headers, r#"{"key":"Yg=="}"#).await;
+        assert!(response.contains(REFUSED), "{response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_a_failover_interrupts_ends_an_open_watch() {
     let (mut cluster, mut admin) = start_declared().await;
     admin.user_add("kamaji", "secret", None).await.expect("add");

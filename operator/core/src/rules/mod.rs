@@ -19,6 +19,7 @@ pub(crate) mod slow_nodes;
 pub(crate) mod switchover;
 pub(crate) mod sync_standby;
 pub(crate) mod takeover_grace;
+pub(crate) mod users;
 pub(crate) mod volume_discard;
 
 pub(crate) use context::Context;

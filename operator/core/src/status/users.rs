@@ -5,7 +5,7 @@ use standby_api::reasons::ConditionReason as Reason;
 use super::inputs::Inputs;
 use super::problem::Aspect::{Readiness, Spec};
 use super::problem::Problem;
-use crate::rules::site::own_nodes;
+use crate::rules::users::reporter;
 
 /// A list that is on its way is only pending, so that an ordinary edit leaves the cluster `Ready`.
 pub(super) fn difference(inputs: Inputs<'_>) -> Option<Problem> {
@@ -13,11 +13,7 @@ pub(super) fn difference(inputs: Inputs<'_>) -> Option<Problem> {
     let desired = &observation.cluster.desired;
     let id = desired.users.as_ref()?.id;
     let is_replica = observation.cluster.sites.is_replica();
-    let node = if is_replica {
-        own_nodes(observation).find_map(|(_, facts)| facts.live())?
-    } else {
-        observation.live_primary()?
-    };
+    let node = reporter(observation)?;
     let name = &node.node.name;
     let fails = |cause: &str| {
         let message = format!("{name} cannot apply spec.etcd.users: {cause}");

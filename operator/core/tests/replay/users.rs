@@ -26,7 +26,9 @@ fn a_list_is_pending_until_it_is_applied_and_replaces_no_pod() {
     sim.step();
     assert_eq!(headline(&sim), "Pending: apply spec.etcd.users");
     assert_eq!(sim.condition("Ready"), "True/ClusterIsReady");
+    assert_eq!(sim.round().applied_users(), None);
     sim.step();
+    assert!(sim.round().applied_users().is_some());
     assert_eq!(headline(&sim), "Cluster in healthy state");
 
     declare(&mut sim, "b");

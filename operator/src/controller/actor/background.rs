@@ -38,6 +38,8 @@ use crate::limits::{
 #[derive(Default)]
 pub(super) struct Written {
     objects: ApplySchedule,
+    /// See [`Work::applied_users`].
+    applied_users: Option<u64>,
     /// When the certificates of a paused cluster were last checked.
     renewed_at: Option<Micros>,
     /// When the user's certificates were last read.
@@ -215,6 +217,7 @@ impl Actor {
         }
         if let Some((cluster, rejected)) = done.objects {
             written.objects.record_apply(cluster, rejected, now);
+            written.applied_users = done.applied_users;
             written.objects.revoking = done.revocation == Revocation::InProgress;
         }
         if let Revocation::Finished(request) = done.revocation {
@@ -261,7 +264,9 @@ impl Actor {
         let cluster = self.cluster();
         let now = self.context.clock.now();
         let interval = self.reapply_interval();
-        let objects_due = self.objects_are_due(&cluster, interval, now);
+        let applied_users = round.applied_users();
+        let objects_due = self.objects_are_due(&cluster, interval, now)
+            || applied_users.is_some() && applied_users != self.written.applied_users;
 
         let paused = self.reconciler.is_paused(round);
         let may_apply = self.reconciler.may_apply(round);
@@ -292,6 +297,7 @@ impl Actor {
         Work {
             cluster,
             supplied,
+            applied_users,
             tls: self.tls.borrow().clone(),
             actions,
             renewals: (paused && renewals_due).then(|| pods_with_certificates(observation)),

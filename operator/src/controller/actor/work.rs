@@ -31,6 +31,8 @@ pub(super) struct WorkDone {
     pub(super) renewed: bool,
     /// The spec for which the objects were applied, and whether any was rejected.
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
+    /// See [`Work::applied_users`].
+    pub(super) applied_users: Option<u64>,
     /// How far a revocation of certificates has come, if the objects were applied.
     pub(super) revocation: Revocation,
     /// The CA may have changed, so all certificates must be checked.
@@ -148,6 +150,8 @@ pub(super) struct Work {
     pub(super) renewals: Option<Vec<String>>,
     /// The pods that need certificates, if the objects derived from the spec are due.
     pub(super) objects: Option<Vec<String>>,
+    /// The ID of the list of declared users, if it is in effect, so that they get their Secrets.
+    pub(super) applied_users: Option<u64>,
     /// The user's certificates, if it is time to read them.
     pub(super) supplied: Option<Vec<Supplied>>,
     pub(super) slices: Option<Slices>,
@@ -215,7 +219,8 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
         }
     }
     if let Some(pods) = &work.objects {
-        let outcome = actions::objects(context, &work.cluster, pods).await;
+        let has_users = work.applied_users.is_some();
+        let outcome = actions::objects(context, &work.cluster, pods, has_users).await;
         let outcome = match outcome {
             Ok(outcome) => outcome,
             failed => {
@@ -238,6 +243,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
             context.metrics.per_cluster.sweep_certificates(key);
         }
         done.objects = Some((work.cluster.clone(), outcome.failed.is_some()));
+        done.applied_users = work.applied_users;
         done.revocation = outcome.revocation;
         done.tls = outcome.tls;
     }

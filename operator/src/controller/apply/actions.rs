@@ -35,6 +35,7 @@ pub async fn objects(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
+    has_users: bool,
 ) -> Result<ApplyOutcome, StepError> {
     // Without the finalizer, deleting the cluster would garbage-collect its volumes regardless of
     // the deletion policy.
@@ -42,7 +43,7 @@ pub async fn objects(
     // A renewal rewrites a Secret's list of inherited keys, so those that left the spec must go before.
     let inherited = Box::pin(inherit::update_all(context, cluster, pods)).await;
     // Certificates come first because pods cannot start without them.
-    let certificates = pki::ensure_all(context, cluster, pods).await;
+    let certificates = pki::ensure_all(context, cluster, pods, has_users).await;
     let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
     for access in Access::ALL {
         let wanted = service::service(cluster, access);

@@ -128,11 +128,12 @@ pub async fn ensure(
 }
 
 /// Ensures all of the cluster's certificates, and advances a CA rotation once all of them reflect
-/// its previous step. Fails if no CA is available.
+/// its previous step. `has_users` says that the store has the declared users. Fails if no CA is available.
 pub async fn ensure_all(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
+    has_users: bool,
 ) -> Result<ApplyOutcome, StepError> {
     let (authority, stored) = authority::load(context, cluster, Ca::Cluster).await?;
     let feed_revoked = authority::revoke_feed(context, cluster).await;
@@ -141,12 +142,7 @@ pub async fn ensure_all(
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     outcome.check(feed_revoked);
     outcome.check(track_users(context, cluster).await);
-    for user in cluster.user_names() {
-        let own = user_leaf(context, cluster, &authority, user).await;
-        if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, own) {
-            outcome.record(&secret, issued);
-        }
-    }
+    user_leaves(context, cluster, &authority, has_users, &mut outcome).await;
     let mut all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = &stored {
         if let Some(written_at) = outcome.written_at
@@ -177,12 +173,7 @@ pub async fn renew(
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<ApplyOutcome, StepError> {
-    let exists = async |name: String| {
-        let found = get(context, &cluster.namespace, &name).await?;
-        Ok::<_, StepError>(
-            found.is_some_and(|found| !is_left_over(&found, &cluster.name, &cluster.uid)),
-        )
-    };
+    let exists = async |name: String| exists(context, cluster, &name).await;
     for name in [
         secret::authority_name(&cluster.name),
         secret::client_name(&cluster.name),
@@ -206,11 +197,7 @@ pub async fn renew(
         None
     };
     let mut outcome = leaves(context, cluster, &authority, feed.as_ref(), &with_secret).await;
-    for user in cluster.user_names() {
-        if exists(secret::user_name(&cluster.name, user)).await? {
-            outcome.check(user_leaf(context, cluster, &authority, user).await);
-        }
-    }
+    user_leaves(context, cluster, &authority, false, &mut outcome).await;
     for site in cluster.sites.listed() {
         if let Some(feed) = &feed
             && exists(site_secret_name(&cluster.name, &site.name)).await?
@@ -346,23 +333,36 @@ async fn track_users(context: &Context, cluster: &ValidatedCluster) -> Result<()
     Ok(adopt::patch::<Secret>(context, cluster, "annotate", &name, metadata).await?)
 }
 
-async fn user_leaf(
+/// Renews the declared users' certificates, and with `may_create` also issues their first.
+async fn user_leaves(
     context: &Context,
     cluster: &ValidatedCluster,
     authority: &Authority,
-    user: &str,
-) -> Result<(Secret, bool), StepError> {
-    let name = secret::user_name(&cluster.name, user);
-    let build = |issued: &Issued| secret::user(cluster, user, issued);
-    leaf(
-        context,
-        cluster,
-        authority,
-        &name,
-        &Subject::User(user),
-        build,
-    )
-    .await
+    may_create: bool,
+    outcome: &mut ApplyOutcome,
+) {
+    for user in cluster.user_names() {
+        let name = secret::user_name(&cluster.name, user);
+        if !may_create && outcome.check(exists(context, cluster, &name).await) != Some(true) {
+            continue;
+        }
+        let build = |issued: &Issued| secret::user(cluster, user, issued);
+        let subject = Subject::User(user);
+        let own = leaf(context, cluster, authority, &name, &subject, build).await;
+        if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, own) {
+            outcome.record(&secret, issued);
+        }
+    }
+}
+
+/// Whether there is a Secret `name` that is not an earlier cluster's.
+async fn exists(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<bool, StepError> {
+    let found = get(context, &cluster.namespace, name).await?;
+    Ok(found.is_some_and(|found| !is_left_over(&found, &cluster.name, &cluster.uid)))
 }
 
 async fn site_leaf(

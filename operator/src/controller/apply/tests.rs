@@ -613,8 +613,11 @@ async fn ca_rotation_step_uses_compare_and_swap() {
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
     let client = secret::client(&cluster(), &issue(&Subject::Client));
     let operator = secret::operator(&cluster(), &issue(&Subject::Operator));
-    let run =
-        tokio::spawn(async move { pki::ensure_all(&context, &cluster(), &[]).await.map(|_| ()) });
+    let run = tokio::spawn(async move {
+        pki::ensure_all(&context, &cluster(), &[], false)
+            .await
+            .map(|_| ())
+    });
     let json = |secret: &Secret| serde_json::to_value(secret).expect("json");
     serve(&mut server, 200, json(&stored)).await;
     serve(&mut server, 200, json(&client)).await;

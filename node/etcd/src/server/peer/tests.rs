@@ -4,6 +4,7 @@ fn peer(name: &str, is_node: bool) -> Peer {
     Peer::from(ClientIdentity {
         common_name: Some(name.to_owned()),
         is_node,
+        is_declared: name == "shop",
     })
 }
 
@@ -30,6 +31,16 @@ fn client_keeps_its_name_when_forwarded_and_cannot_claim_another() {
     peer("zoë", false).attach(&mut request);
     assert_eq!(name(&request), Some("zoë"));
     assert_eq!(name(&forwarded(request)), Some("zoë"));
+}
+
+#[test]
+fn declared_user_is_still_one_when_forwarded() {
+    for (name, is_declared) in [("shop", true), ("zoë", false)] {
+        let mut request = Request::new(());
+        peer(name, false).attach(&mut request);
+        let peer = forwarded(request).extensions_mut().remove::<Peer>();
+        assert_eq!(peer.unwrap().is_declared(), is_declared);
+    }
 }
 
 #[test]

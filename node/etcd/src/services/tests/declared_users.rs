@@ -15,6 +15,7 @@ fn peer(name: &str) -> Peer {
     Peer::from(ClientIdentity {
         common_name: Some(name.into()),
         is_node: false,
+        is_declared: ![CLIENT, "root"].contains(&name),
     })
 }
 
@@ -55,10 +56,10 @@ impl Fixture {
 #[tokio::test]
 async fn a_declared_user_never_has_more_than_its_prefix() {
     let f = Fixture::new();
-    let list = f.push_users(&["shop"]);
     assert_eq!(f.put_by("shop", "other").await, Err(Code::Unavailable));
     assert_eq!(f.put_by(CLIENT, "other").await, Ok(()));
 
+    let list = f.push_users(&["shop"]);
     assert_eq!(f.node.maintain_users(&list).await.applied, list.id);
     assert_eq!(f.put_by("shop", "shop/1").await, Ok(()));
     assert_eq!(f.put_by("shop", "other").await, Err(Code::PermissionDenied));
@@ -148,13 +149,18 @@ async fn auth_can_be_disabled_only_once_the_list_is_empty() {
     f.declare(&[]).await;
     let store = f.node.view().auth().get();
     assert!(!store.enabled && store.roles.is_empty());
+    assert_eq!(f.put_by("shop", "other").await, Err(Code::Unavailable));
 }
 
 #[tokio::test]
 async fn the_gateway_takes_only_a_declared_users_certificate_and_none_from_a_browser() {
     let f = Fixture::new();
     f.declare(&["shop"]).await;
-    let counts = |name, is_browser| f.node.guard().counts_in_gateway(&peer(name), is_browser);
+    let counts = |name, is_browser| {
+        let seen = f.node.guard().in_gateway(&peer(name), is_browser);
+        assert_eq!(seen.is_declared(), peer(name).is_declared());
+        seen.common_name() == Some(name)
+    };
     assert!(counts("shop", false) && counts(CLIENT, false));
     assert!(!counts("root", false) && !counts("shop", true) && !counts(CLIENT, true));
 }

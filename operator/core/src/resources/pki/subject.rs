@@ -23,7 +23,8 @@ pub const SAN_ARCHIVER: &str = "archiver.standby.dev";
 pub const SAN_MIRROR: &str = "mirror.standby.dev";
 /// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
 pub const SAN_FEED: &str = "feed.standby.dev";
-/// Follows a user's name in its SAN, so that no user can take another holder's.
+/// Follows a user's name in its SAN, so that no user can take another holder's. Nodes refuse such a
+/// certificate while auth is off.
 const SAN_USER_SUFFIX: &str = ".user.standby.dev";
 
 /// The holder of a certificate, which determines its names and key usages.

@@ -47,6 +47,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         why: "test".into(),
     };
     Work {
+        applied_users: None,
         status_superseded: CancellationToken::new(),
         cluster: Arc::new(cluster()),
         tls: None,

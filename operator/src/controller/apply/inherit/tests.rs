@@ -147,7 +147,7 @@ async fn every_applied_object_has_the_label() {
     let (store, cluster) = (Store::default(), with_team("shop"));
     let context = start(&store, |_, _| false).await;
     let pods = ["db-1".to_owned()];
-    let outcome = Box::pin(actions::objects(&context, &cluster, &pods)).await;
+    let outcome = Box::pin(actions::objects(&context, &cluster, &pods, false)).await;
     assert!(outcome.unwrap().failed.is_none());
     actions::budget(&context, &cluster, Some(2)).await.unwrap();
     let mut all = store.lock().clone();

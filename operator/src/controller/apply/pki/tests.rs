@@ -140,7 +140,8 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
         secret::node(&home, "db-1", &issue(&subject)),
     ];
     let operator = json!(secret::operator(&home, &issue(&Subject::Operator)));
-    let run = tokio::spawn(async move { ensure_all(&context, &home, &["db-1".into()]).await });
+    let run =
+        tokio::spawn(async move { ensure_all(&context, &home, &["db-1".into()], false).await });
     for stored in before_feed {
         serve(&mut server, 200, json!(stored)).await;
     }
@@ -181,4 +182,22 @@ async fn only_a_list_deletes_the_secrets_of_removed_users_and_no_foreign_one() {
     let operator = store.lock()["secrets/db-operator-tls"].clone();
     let recorded = &operator["metadata"]["annotations"][names::ANNOTATION_USERS];
     assert_eq!(recorded, "kept,new");
+}
+
+#[tokio::test]
+async fn a_user_gets_its_first_certificate_only_once_the_store_has_it() {
+    let mut cluster = cluster();
+    let list = serde_json::from_value(json!([{"name": "new"}, {"name": "old"}])).expect("users");
+    cluster.users = Some(Arc::new(Users { id: 1, list }));
+    let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
+    let (context, store) = storing_context(&[("secrets/db-user-old", labeled("db"))]);
+    for (has_users, expected) in [(false, 1), (true, 2)] {
+        let mut outcome = ApplyOutcome::default();
+        user_leaves(&context, &cluster, &ca, has_users, &mut outcome).await;
+        assert!(
+            outcome.failed.is_none() && outcome.issued_any,
+            "{outcome:?}"
+        );
+        assert_eq!(names_in(&store).len(), expected);
+    }
 }
