@@ -54,5 +54,5 @@ pub const PROGRESS_EVERY_MS: u64 = 5_000;
 /// Maximum number of restores that are followed back from an archive.
 pub const PREDECESSORS_MAX: usize = 10;
 /// An archive that was written more recently may belong to a cluster in another Kubernetes. An idle
-/// archiver with the default interval writes every minute.
-pub const ABANDONED_AFTER_MS: u64 = 600_000;
+/// archiver with the longest interval writes every six hours.
+pub const ABANDONED_AFTER_MS: u64 = 7 * 3_600_000;

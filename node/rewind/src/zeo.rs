@@ -53,6 +53,8 @@ pub enum Source<P> {
     Time(f64),
     /// The current state of another cluster.
     Copy(Zeo<P>),
+    /// Another cluster, just before its last transaction, which must be this one.
+    CopyBefore(Zeo<P>, u64),
 }
 
 /// How to rewind.
@@ -81,13 +83,6 @@ struct Run<P> {
     source: Source<P>,
     options: Options,
     in_doubt: Option<InDoubt>,
-}
-
-/// The time, in whole milliseconds, just before the transaction `tid` was committed.
-pub fn time_before(tid: u64) -> jiff::Timestamp {
-    let time = jiff::SignedDuration::try_from_secs_f64(Tid(tid).to_unix()).unwrap_or_default();
-    let unix_ms = i64::try_from(time.as_millis() - 1).unwrap_or_default();
-    jiff::Timestamp::from_millisecond(unix_ms).unwrap_or_default()
 }
 
 /// Compares a cluster with `source`, and commits the difference if asked. The commit is atomic.
@@ -140,7 +135,7 @@ impl<P: Primary> Run<P> {
 
     async fn connect(&mut self) -> Result<Session> {
         let copy = match &mut self.source {
-            Source::Copy(copy) => Some(copy),
+            Source::Copy(copy) | Source::CopyBefore(copy, _) => Some(copy),
             Source::Tid(_) | Source::Before(_) | Source::Time(_) => None,
         };
         Session::open(&mut self.cluster, copy).await
@@ -187,6 +182,13 @@ impl<P: Primary> Run<P> {
         let last = start.last;
         let target = match self.source {
             Source::Copy(_) => session.source().last_transaction().await?,
+            Source::CopyBefore(_, tid) => {
+                if session.source().last_transaction().await? != Tid(tid) {
+                    let why = format!("the backup has no transaction {}", Tid(tid));
+                    return Err(Error::Future(why));
+                }
+                Tid(tid).previous()
+            }
             Source::Tid(tid) if Tid(tid) <= last => Tid(tid),
             Source::Before(tid) if Tid(tid) <= last => Tid(tid).previous(),
             // Transaction IDs never decrease. After one commit under a clock that ran ahead, the later

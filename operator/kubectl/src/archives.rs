@@ -88,18 +88,30 @@ fn check_is_unused(
     owned: &BTreeSet<&String>,
     clusters: &[StandbyCluster],
 ) -> Result<()> {
-    let is_restoring = |cluster: &&StandbyCluster| {
-        let status = cluster.status.as_ref();
-        let restored = status.and_then(|status| condition(status, CONDITION_RESTORED));
-        status.is_none()
-            || restored.is_some_and(|now| now.reason == BackupReason::Restoring.as_str())
+    let is_archive = |id: &String| archive.ends_with(&format!("/{id}"));
+    // A restore is retried after a failure, and its source is the only backup until the next one.
+    let may_need_it = |cluster: &&StandbyCluster| {
+        let Some(status) = &cluster.status else {
+            return true;
+        };
+        let without_source =
+            [BackupReason::NoArchive, BackupReason::NotRestored].map(BackupReason::as_str);
+        let is_restoring = condition(status, CONDITION_RESTORED).is_some_and(|restored| {
+            restored.status != "True" && !without_source.contains(&restored.reason.as_str())
+        });
+        let is_source = (status.restored_from.iter()).any(is_archive);
+        let has_base = (status.backup.iter()).any(|backup| !backup.bases.is_empty());
+        is_restoring || is_source && cluster.spec.backup.is_some() && !has_base
     };
-    let (why, suggestion) = if owned.iter().any(|id| archive.ends_with(&format!("/{id}"))) {
+    let (why, suggestion) = if owned.iter().copied().any(is_archive) {
         let why = format!("{archive} belongs to a cluster, or to its retained PVCs");
         (why, "--unowned lists the archives that can be deleted")
-    } else if let Some(cluster) = clusters.iter().find(is_restoring) {
-        let why = format!("{} may be reading {archive}", full_name(cluster));
-        (why, "wait until that cluster has started")
+    } else if let Some(cluster) = clusters.iter().find(may_need_it) {
+        let why = format!("{} may still need {archive}", full_name(cluster));
+        (
+            why,
+            "wait until that cluster has started and has its own backup",
+        )
     } else {
         return Ok(());
     };

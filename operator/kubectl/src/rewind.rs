@@ -13,6 +13,7 @@ use kube::ResourceExt;
 use serde::Serialize;
 use standby_api::backup::CONDITION_RESTORED;
 use standby_api::{Interface, StandbyCluster};
+use standby_core::CLOCK_EVERY_MS;
 use standby_diagnosis::client::Login;
 use standby_rewind::Error::Gone;
 use standby_rewind::etcd::{self, Etcd, Keys, Plan};
@@ -81,11 +82,17 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
             copy,
             advice: &advice,
         };
-        let (report, file) = if cluster.spec.interface == Interface::Zeo {
+        let (mut report, file) = if cluster.spec.interface == Interface::Zeo {
             (Box::pin(run.zeo()).await?, None)
         } else {
             Box::pin(run.etcd()).await?
         };
+        if copy.is_some() && args.time.is_some() {
+            report.warnings.push(format!(
+                "a backup's times are known only roughly, so the earlier state was chosen: writes \
+                 of the {CLOCK_EVERY_MS}ms before that time may be reverted too"
+            ));
+        }
         Ok::<_, Error>(RewindDocument {
             header: Header::of("Rewind", &cluster),
             interface: cluster.spec.interface,
@@ -212,7 +219,11 @@ impl<'a> Run<'a> {
             })
         };
         let source = if let Some(copy) = self.copy {
-            zeo::Source::Copy(open(copy).await?)
+            let copy = open(copy).await?;
+            match args.before {
+                Some(tid) => zeo::Source::CopyBefore(copy, tid),
+                None => zeo::Source::Copy(copy),
+            }
         } else if let Some(time) = args.time {
             zeo::Source::Time(time.as_duration().as_secs_f64())
         } else if let Some(tid) = args.tid {

@@ -196,7 +196,7 @@ async fn a_removal_spares_an_archive_in_use_a_link_and_foreign_objects() {
     let written_ms = first.catalog().await.unwrap().stored_ms;
     let refusal = async |archive: &Archive, now_ms| archive.remove(now_ms).await.unwrap_err();
     let (in_use, link) = (
-        refusal(&first, written_ms).await,
+        refusal(&first, written_ms + 6 * 3_600_000).await,
         refusal(&second, u64::MAX).await,
     );
     assert!(in_use.message.contains("may still run"), "{in_use}");

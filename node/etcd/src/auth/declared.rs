@@ -35,6 +35,23 @@ impl AuthStore {
         self.roles.contains_key(&role_of(name))
     }
 
+    /// Whether the user `name` holds the role of a declared user, and is no later one of that name.
+    pub fn has_declared_role(&self, name: &str) -> bool {
+        let mut roles = self
+            .users
+            .get(name)
+            .into_iter()
+            .flat_map(|user| &user.record.roles);
+        roles.any(|role| role.strip_prefix(ROLE_PREFIX) == Some(name))
+    }
+
+    /// Whether `name` is a user with a password that no list has named. Declaring it would destroy the
+    /// password and lock out its clients, so it is left alone.
+    pub fn is_taken(&self, name: &str) -> bool {
+        let user = self.users.get(name);
+        user.is_some_and(|user| !user.has_no_password()) && !self.is_declared(name)
+    }
+
     /// The changes that make the store match `users`, in order. A user gains before it loses, so
     /// that no request fails which both the old and the new list permit.
     pub fn changes_for(
@@ -43,7 +60,8 @@ impl AuthStore {
         has_root_password: bool,
         token_key: impl FnOnce() -> Bytes,
     ) -> Vec<Change> {
-        let enables = !has_root_password && !self.enabled && !users.is_empty();
+        let is_complete = !users.is_empty() && !users.iter().any(|user| self.is_taken(&user.name));
+        let enables = !has_root_password && !self.enabled && is_complete;
         let has_client =
             enables || (!has_root_password && self.enabled && self.is_declared(CLIENT));
         let is_wanted = |name: &str| match name {
@@ -60,7 +78,7 @@ impl AuthStore {
             }
             changes.push(Change::DeleteRole(role_of(name)));
         }
-        for user in users {
+        for user in users.iter().filter(|user| !self.is_taken(&user.name)) {
             self.declare(&user.name, &permissions(user), None, &mut changes);
         }
         if has_client {

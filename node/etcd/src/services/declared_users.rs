@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use standby_interface::{Replication, Role, UserList, UsersStatus};
+use standby_interface::{Replication, Role, User, UserList, UsersStatus};
 
 use super::auth::Requester;
 use super::node::Node;
@@ -48,7 +48,12 @@ impl<R: Replication<Outcome>> Node<R> {
             let applied = self.apply_users(list).await;
             status.failure = applied.err().map(|error| error.to_string());
         }
-        if self.missing_changes(list).is_empty() {
+        let store = self.view().auth().get();
+        if let Some(User { name, .. }) = list.users.iter().find(|user| store.is_taken(&user.name)) {
+            status.failure = Some(format!(
+                "the user {name} exists with a password; delete it, or declare another name"
+            ));
+        } else if self.missing_changes(list).is_empty() {
             status.applied = list.id;
         }
         status
@@ -60,8 +65,8 @@ impl<R: Replication<Outcome>> Node<R> {
         store.changes_for(&list.users, has_root_password, new_token_key)
     }
 
-    /// After a refused grant, as on a full disk, this still takes access away, but does nothing else:
-    /// enabling auth without an earlier grant would lock clients out.
+    /// After a refused grant, as on a full disk, this still takes away what has left the list, but
+    /// does nothing else: enabling auth or revoking a role without that grant would lock clients out.
     async fn apply_users(&self, list: &UserList) -> Result<(), EtcdError> {
         self.barrier().await?;
         self.check_not_mirroring()?;
@@ -69,10 +74,7 @@ impl<R: Replication<Outcome>> Node<R> {
         for change in self.missing_changes(list) {
             let removes = matches!(
                 change,
-                Change::DeleteUser(_)
-                    | Change::DeleteRole(_)
-                    | Change::RevokeRole(_)
-                    | Change::RevokePermission(_)
+                Change::DeleteUser(_) | Change::DeleteRole(_) | Change::RevokePermission(_)
             );
             if removes {
                 self.change_auth(change, Requester::root()).await?;

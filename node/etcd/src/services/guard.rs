@@ -190,7 +190,14 @@ impl Guard {
             return self.tokens.identify(store, token, unix_time()).map(Some);
         }
         let peer = who.extensions.get::<Peer>();
-        Ok(peer.and_then(Peer::common_name).map(Caller::named))
+        let name = peer.and_then(Peer::common_name);
+        // A removed user's certificate stays valid, and must not act as a later user of its name.
+        if peer.is_some_and(Peer::is_declared)
+            && name.is_some_and(|name| !store.has_declared_role(name))
+        {
+            return Err(AuthError::PermissionDenied);
+        }
+        Ok(name.map(Caller::named))
     }
 
     /// Applies `rule` to the request's user, and returns that user if auth is on.

@@ -329,7 +329,14 @@ async fn a_copy_brings_back_what_was_deleted_and_packed() {
         allow_unrelated: true,
         ..APPLY
     };
-    assert_eq!(from_copy(allowed).await.expect("rewind").counts.create, 3);
+    // The copy ends with the mistake, and the transaction just before it counts.
+    let mistake = Site::on(&copy, 0).await.set(0, folder([], 3)).await;
+    let before = async |tid: Tid| {
+        let source = Source::CopyBefore(at(&Link::to(&copy)), tid.0);
+        zeo::rewind(at(&link), source, allowed).await
+    };
+    assert_fails(before(target).await, "Future", "has no transaction");
+    assert_eq!(before(mistake).await.expect("rewind").counts.create, 3);
     let (found, serial) = site.state().await;
     assert!(found == wanted);
 

@@ -11,14 +11,19 @@ pub const LABEL_SCRATCH: &str = "standby.dev/scratch";
 pub const ANNOTATION_EXPIRES_AT: &str = "standby.dev/expires-at";
 
 impl StandbyCluster {
-    /// When the cluster may be deleted, if it is a scratch copy. One that has been given more nodes,
-    /// backups or protection may hold data of its own, and a paused one must not be changed.
+    /// When the cluster may be deleted, if it is a scratch copy. One with more nodes, backups or
+    /// protection may hold data of its own, as may one whose spec has ever changed. A paused one must
+    /// not be changed.
     #[must_use]
     pub fn expiry(&self) -> Option<Timestamp> {
         let spec = &self.spec;
         let annotation = |name| self.annotations().get(name).map(|value| value.trim());
         let is_scratch = self.labels().get(LABEL_SCRATCH) == Some(self.metadata.name.as_ref()?)
             && spec.bootstrap.as_ref()?.restore.is_some()
+            && self
+                .metadata
+                .generation
+                .is_none_or(|generation| generation == 1)
             && spec.instances == 1
             && spec.replica_groups.is_empty()
             && spec.backup.is_none()

@@ -63,7 +63,11 @@ pub(super) async fn begun(
         let is_deleted = found.metadata.deletion_timestamp.is_some();
         let is_same = request(&found) == request(wanted)
             && found.expiry().is_some() == wanted.expiry().is_some();
-        if is_same && !is_deleted {
+        // Without a target, the same request stands for newer data than a finished restore has.
+        let is_outdated = request(wanted).is_some_and(|request| request.target.is_none())
+            && (found.status.iter())
+                .any(|status| true_condition(status, names::CONDITION_READY).is_some());
+        if is_same && !is_outdated && !is_deleted {
             return Ok(Some(found));
         }
         if !is_deleted || Instant::now() >= deadline {

@@ -96,8 +96,10 @@ pub(super) fn remove_exclusive(spec: &mut Value) -> Vec<String> {
     remove_all(&EXCLUSIVE_FIELDS, &|_, _| true);
     // The source's pods keep their anti-affinity, which repels every pod with the labels that it names.
     let rules = remove_all(&ANTI_AFFINITIES, &|_, _| true);
-    remove_all(&["podMetadata.labels.*"], &|label, _| {
-        rules.contains(&format!("\"{label}\""))
+    let labels = ["podMetadata.labels.*", "inheritedMetadata.labels.*"];
+    remove_all(&labels, &|label, _| rules.contains(&format!("\"{label}\"")));
+    remove_all(&["inheritedMetadata.*.*"], &|key, _| {
+        TRACKING.iter().any(|start| key.starts_with(start))
     });
     removed.into_iter().map(|(path, _)| path).collect()
 }

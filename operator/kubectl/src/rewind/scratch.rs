@@ -10,7 +10,6 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use standby_api::backup::ANNOTATION_EXPIRES_AT;
 use standby_api::{OrderOutcome, StandbyCluster};
-use standby_rewind::zeo::time_before;
 use tokio::time::sleep;
 
 use crate::cli::{Restore, Rewind};
@@ -38,16 +37,16 @@ pub(super) struct Scratch<'a> {
 impl<'a> Scratch<'a> {
     /// `None` if the cluster has no backups, or the flags name no point in its history.
     pub fn new(api: &ApiClient, cluster: &'a StandbyCluster, args: &Rewind) -> Option<Self> {
-        // A restore can stop after a transaction, but not before one.
-        let time = args.time.or(args.before.map(time_before));
-        let has_target = time.is_some() || args.revision.is_some() || args.tid.is_some();
-        let subject = (cluster.uid(), time, args.revision, args.tid);
+        // A restore can stop only after a transaction, so the copy is read as of just before it.
+        let (time, tid) = (args.time, args.tid.or(args.before));
+        let has_target = time.is_some() || args.revision.is_some() || tid.is_some();
+        let subject = (cluster.uid(), time, args.revision, tid);
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(subject) >> 32;
         let request = Restore {
             name: format!("{:.NAME_PREFIX_MAX$}-rewind-{hash:08x}", cluster.name_any()),
             time,
             revision: args.revision,
-            tid: args.tid,
+            tid,
             scratch: true,
             timeout: args.timeout,
             ..Restore::default()

@@ -104,10 +104,14 @@ async fn an_archive_is_deleted_only_if_nothing_may_use_it() {
     assert!(printed.unwrap().starts_with("Deleted old/beef."));
     assert!(calls.contains(" --delete=old/beef\n"), "{calls}");
 
-    let mut copy = backed_up();
-    copy["status"]["conditions"] = json!([condition("Restored", "False", "Restoring", "")]);
-    server.with_state(|state| state.objects.insert(format!("{CLUSTERS}/copy"), copy));
-    assert_refused(line, "may be reading").await;
+    let restore = |reason| json!({"conditions": [condition("Restored", "False", reason, "")]});
+    let successor = json!({"restoredFrom": "beef", "backup": {"bases": []}});
+    for status in [restore("Restoring"), restore("AccessDenied"), successor] {
+        let mut copy = backed_up();
+        json_patch::merge(&mut copy["status"], &status);
+        server.with_state(|state| state.objects.insert(format!("{CLUSTERS}/copy"), copy));
+        assert_refused(line, "may still need").await;
+    }
 }
 
 #[test]

@@ -294,6 +294,8 @@ fn exclusive() -> Value {
         "feed": {"serviceType": "NodePort", "nodePort": 30_383},
         "tls": {"serverSecret": {"name": "db-server"}, "clientCASecret": {"name": "tenants"}},
         "podMetadata": {"labels": {"app": "orders", "team": "shop"}},
+        "inheritedMetadata": {"labels": {"app": "orders"},
+            "annotations": {"argocd.argoproj.io/tracking-id": "orders"}},
         "placement": placement,
         "podTemplate": template,
         "replicaGroups": [

@@ -126,6 +126,21 @@ async fn the_same_restore_resumes_waiting_and_another_is_refused() {
 }
 
 #[tokio::test]
+async fn a_finished_restore_of_the_latest_state_does_not_pass_for_a_new_one() {
+    let server = with_secret(backed_up());
+    let line = "restore new --from db --apply";
+    run(&server, line).await.unwrap();
+    run(&server, line).await.unwrap();
+    server.with_state(|state| {
+        let new = state.objects.get_mut(&format!("{CLUSTERS}/new")).unwrap();
+        new["status"] = backed_up()["status"].take();
+        new["status"]["conditions"] = json!([condition("Ready", "True", "ClusterIsReady", "")]);
+    });
+    let refusal = error(&server, line).await.to_string();
+    assert_eq!(refusal, "refused: shop/new exists already");
+}
+
+#[tokio::test]
 async fn the_plugin_manages_no_field_of_a_restored_cluster() {
     let server = with_secret(backed_up());
     server.with_state(|state| state.conflicts = 1);

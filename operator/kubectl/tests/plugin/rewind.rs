@@ -291,6 +291,7 @@ async fn the_preview_and_the_apply_share_a_scratch_copy_which_is_then_deleted() 
     let time = "--time 2026-01-01T08:00:00Z";
     let text = rewind(time).await;
     assert!(text.contains("Target   shop/db-rewind-"), "{text}");
+    assert!(text.contains("writes of the 100ms before"), "{text}");
     // The copy of the first preview has made way.
     let [copy] = &copies(&server)[..] else {
         panic!("{:?}", copies(&server));

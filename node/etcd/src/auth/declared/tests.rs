@@ -153,6 +153,9 @@ proptest! {
                 change(&mut store, [edit]);
             }
         }
+        let taken = last.iter().filter(|user| store.is_taken(&user.name));
+        let deletions = Vec::from_iter(taken.map(|user| Change::DeleteUser(user.name.clone())));
+        change(&mut store, deletions);
         apply(&mut store, &last, true);
         for (name, permission, key) in requests() {
             let expected = is_listed(&last, name, permission, key);

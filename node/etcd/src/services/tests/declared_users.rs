@@ -4,8 +4,10 @@ use standby_interface::{ClientIdentity, User, UserList, UsersStatus};
 
 use super::*;
 use crate::error::AuthError;
-use crate::pb::etcdserverpb::AuthDisableRequest;
 use crate::pb::etcdserverpb::auth_server::Auth;
+use crate::pb::etcdserverpb::{
+    AuthDisableRequest, AuthUserAddRequest, AuthUserGrantRoleRequest, AuthenticateRequest,
+};
 use crate::server::Peer;
 use crate::services::auth::AuthService;
 
@@ -70,6 +72,32 @@ async fn a_declared_user_never_has_more_than_its_prefix() {
     f.node.maintain_users(&list).await;
     assert_eq!(f.node.view().applied(), position);
     assert_eq!(f.replication.barriers.load(Ordering::Relaxed), barriers);
+}
+
+#[tokio::test]
+async fn a_user_with_a_password_is_neither_taken_over_nor_opened_by_an_old_certificate() {
+    let f = Fixture::new();
+    f.declare(&["shop"]).await;
+    f.declare(&[]).await;
+    let auth = AuthService::new(f.node.clone());
+    let (name, password) = ("shop".to_owned(), "secret".to_owned());
+    let user = AuthUserAddRequest {
+        name: name.clone(),
+        password: password.clone(),
+        ..AuthUserAddRequest::default()
+    };
+    auth.user_add(by(CLIENT, user)).await.unwrap();
+    let (user, role) = (name.clone(), "root".to_owned());
+    let grant = by(CLIENT, AuthUserGrantRoleRequest { user, role });
+    auth.user_grant_role(grant).await.unwrap();
+    assert_eq!(f.put_by("shop", "other").await, Err(Code::PermissionDenied));
+
+    let status = f.declare(&["kube", "shop"]).await;
+    assert_eq!(status.applied, 0);
+    assert!(status.failure.unwrap().contains("shop exists"));
+    assert_eq!(f.put_by("kube", "kube/1").await, Ok(()));
+    let login = Request::new(AuthenticateRequest { name, password });
+    auth.authenticate(login).await.unwrap();
 }
 
 #[tokio::test]

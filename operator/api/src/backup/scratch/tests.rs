@@ -8,6 +8,7 @@ fn scratch() -> Value {
     json!({
         "metadata": {
             "name": "copy",
+            "generation": 1,
             "labels": {LABEL_SCRATCH: "copy"},
             "annotations": {ANNOTATION_EXPIRES_AT: TIME, names::ANNOTATION_PAUSED: "false"},
         },
@@ -28,6 +29,7 @@ fn only_an_unchanged_scratch_copy_expires() {
     assert_eq!(expiry(scratch()), Some(TIME.parse().unwrap()));
     for (path, value) in [
         ("/metadata/name", json!("db")),
+        ("/metadata/generation", json!(3)),
         ("/metadata/labels", json!({})),
         ("/metadata/annotations", json!({})),
         ("/metadata/annotations/standby.dev~1expires-at", json!("1h")),
