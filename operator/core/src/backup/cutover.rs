@@ -11,6 +11,7 @@ use super::Pass;
 use super::requests::Verdict;
 use crate::model::{MirrorConfig, MirrorGoal};
 use crate::status::fields::truncate_text;
+use crate::status::stored_row;
 
 impl Pass<'_> {
     pub(super) fn supervise_cutover(&mut self) {
@@ -32,12 +33,7 @@ impl Pass<'_> {
     fn report_cutover(&mut self, request: &CutoverRequest) -> bool {
         let order = short(ANNOTATION_CUTOVER);
         let value = request.to_string();
-        let mut rows = self
-            .inputs
-            .previous
-            .into_iter()
-            .flat_map(|status| &status.orders);
-        let previous = rows.find(|row| row.order == order && row.value == value);
+        let previous = stored_row(self.inputs.previous, order, &value);
         // A completed freeze must be held, and can still be lost.
         let is_in_effect =
             |outcome| outcome == Accepted || (outcome == Done && request.step.freezes());

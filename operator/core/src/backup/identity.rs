@@ -12,9 +12,6 @@ use crate::model::TaskPod;
 use crate::resources::backup::{Task, TaskObjects};
 use crate::status::Aspect;
 
-/// The reason for deleting such a pod, for the log.
-pub(super) const WHY: &str = "it may have missed its workload identity";
-
 impl Inputs<'_> {
     /// Whether the pod of `task` has been unable to use its store for long enough to be recreated.
     pub(super) fn may_lack_identity(self, task: Task, pod: &TaskPod, wanted: &TaskObjects) -> bool {

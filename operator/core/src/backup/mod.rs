@@ -233,14 +233,17 @@ impl Pass<'_> {
         match self.inputs.pod(task) {
             None => self.create(task, wanted),
             Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
-            Some(pod) if pod.finished => self.delete(task, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
-                self.delete(task, "the spec has changed");
-            }
-            Some(pod) if self.inputs.may_lack_identity(task, pod, &wanted) => {
-                self.delete(task, identity::WHY);
-            }
-            Some(_) => {}
+            Some(pod) => self.delete_if_obsolete(task, pod, &wanted),
+        }
+    }
+
+    fn delete_if_obsolete(&mut self, task: Task, pod: &TaskPod, wanted: &TaskObjects) {
+        if pod.finished {
+            self.delete(task, "it has terminated");
+        } else if pod.built_from.as_ref() != wanted.built_from() {
+            self.delete(task, "the spec has changed");
+        } else if self.inputs.may_lack_identity(task, pod, wanted) {
+            self.delete(task, "it may have missed its workload identity");
         }
     }
 

@@ -17,6 +17,7 @@ use super::limits::CORRECTION_MAX_MINUTES;
 use super::{Inputs, Pass, State, TaskAction};
 use crate::resources::backup::Task;
 use crate::status::fields::truncate_text;
+use crate::status::stored_row;
 
 /// The requests that have no final outcome yet.
 pub(super) struct Requests {
@@ -69,11 +70,7 @@ impl Request {
         let value = &given
             .find(|request| request.name == name && request.error.is_none())?
             .value;
-        let mut rows = inputs
-            .previous
-            .into_iter()
-            .flat_map(|status| &status.orders);
-        let due = match rows.find(|row| row.order == name && row.value == *value) {
+        let due = match stored_row(inputs.previous, name, value) {
             Some(row) if row.outcome == OrderOutcome::Accepted => row.time.0,
             Some(_) => return None,
             // The API server stores whole seconds. Rounding down would accept an older backup.

@@ -11,7 +11,7 @@ use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::failure::{ARCHIVE_STORE, describe};
 use super::limits::RESTORE_RECOVERED_MINUTES;
-use super::{Inputs, Pass, State, identity};
+use super::{Inputs, Pass, State};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
@@ -114,14 +114,8 @@ impl Pass<'_> {
             None if node.pod.is_none() && inputs.observation.recorded == Recorded::Absent => {
                 self.create(Task::Restore, wanted);
             }
-            Some(pod) if pod.finished => self.delete(Task::Restore, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
-                self.delete(Task::Restore, "the spec has changed");
-            }
-            Some(pod) if inputs.may_lack_identity(Task::Restore, pod, &wanted) => {
-                self.delete(Task::Restore, identity::WHY);
-            }
-            None | Some(_) => {}
+            Some(pod) => self.delete_if_obsolete(Task::Restore, pod, &wanted),
+            None => {}
         }
     }
 

@@ -288,7 +288,7 @@ impl Observation {
         }
         // A change of the storage class may be meant to shrink the volumes, so only growth up to
         // `storage.maxSize` carries over.
-        if pvc.lacks_class(own.storage_class.as_deref()) {
+        if self.lacks_class(name) {
             return Some(bytes.min(desired.storage_max_bytes?));
         }
         Some(bytes)
@@ -297,12 +297,15 @@ impl Observation {
     /// The size that all volumes of `names` have reached, apart from those that are to be replaced.
     fn smallest_volume_bytes(&self, names: &[String], replaced: Option<&str>) -> Option<u64> {
         let others = names.iter().filter(|name| Some(name.as_str()) != replaced);
-        let sizes = others.filter_map(|name| {
-            let pvc = self.pvc(name)?;
-            let class = self.cluster.desired_for(name).storage_class.as_deref();
-            Some(pvc.reached_bytes()).filter(|bytes| *bytes > 0 && !pvc.lacks_class(class))
-        });
-        sizes.min()
+        let kept = others.filter(|name| !self.lacks_class(name));
+        let sizes = kept.filter_map(|name| Some(self.pvc(name)?.reached_bytes()));
+        sizes.filter(|bytes| *bytes > 0).min()
+    }
+
+    /// Whether the PVC of `name` has another storage class than the spec names.
+    pub(crate) fn lacks_class(&self, name: &str) -> bool {
+        let class = self.cluster.desired_for(name).storage_class.as_deref();
+        self.pvc(name).is_some_and(|pvc| pvc.lacks_class(class))
     }
 
     /// The node with this pod name, whether or not it may take over.

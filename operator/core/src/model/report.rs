@@ -1,9 +1,11 @@
 //! The status report that a node sends to the operator.
 
+use standby_api::reasons::ConditionReason::{DiskFull, MemoryFull, QuotaReached};
 use standby_core::{ClusterId, Epoch, Index, Latency, Micros, NodeId, Position, View};
 
 use super::feed::FeedReport;
 use super::pressure::Pressure;
+use super::problem::{Aspect, Problem};
 use super::scrub_report::ScrubReport;
 use crate::limits;
 
@@ -253,25 +255,29 @@ impl NodeReport {
     }
 
     /// Why this node would refuse writes as the primary: its disk, memory or quota is full.
-    pub(crate) fn shortage(&self) -> Option<String> {
+    pub(crate) fn shortage(&self) -> Option<Problem> {
         let name = &self.node.name;
-        if self.disk_full {
-            Some(format!("the disk of {name} is full"))
+        let (reason, message) = if self.disk_full && self.storage.inodes_low {
+            (DiskFull, format!("the disk of {name} is out of inodes"))
+        } else if self.disk_full {
+            (DiskFull, format!("the disk of {name} is full"))
         } else if let Some(limit) = self.memory_full {
-            Some(format!(
-                "the keys do not fit the memory limit of {name}, which is {} MiB",
-                limit >> 20
-            ))
+            let limit = format!("its memory limit of {} MiB", limit >> 20);
+            let message = format!("the keys on {name} fill their share of {limit}");
+            (MemoryFull, message)
+        } else if self.quota_reached {
+            let message = format!("the database on {name} has reached its quota");
+            (QuotaReached, message)
         } else {
-            self.quota_reached
-                .then(|| format!("the database on {name} has reached its quota"))
-        }
+            return None;
+        };
+        Some(Aspect::Writes.problem(reason, message))
     }
 
     /// Why this node would refuse writes that `other` accepts.
     pub(crate) fn lacks_space_unlike(&self, other: &Self) -> Option<String> {
         let is_worse = !other.disk_full && (self.disk_full || !other.quota_reached);
-        self.shortage().filter(|_| is_worse)
+        Some(self.shortage().filter(|_| is_worse)?.message)
     }
 
     /// Whether the node has filled its disk, or a quota that grows with it.

@@ -23,7 +23,9 @@ impl Planner<'_> {
             return;
         }
         if let Some(mismatch) = damage::hash_mismatch(observation) {
-            self.plan.emit(EventReason::HashMismatch, mismatch);
+            self.plan.emit(EventReason::HashMismatch, &mismatch);
+            let problem = Aspect::Damage.problem(Reason::HashMismatch, mismatch);
+            self.plan.problems.push(problem);
         }
         let mut scrubs = observation
             .all_nodes()

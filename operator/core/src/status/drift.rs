@@ -5,8 +5,7 @@ use standby_api::reasons::ConditionReason as Reason;
 use super::inputs::Inputs;
 use super::problem::Aspect::Spec;
 use super::problem::Problem;
-use super::refusals;
-use crate::model::Action;
+use super::{refusals, requests};
 use crate::rules::rollout;
 use crate::tracker::Impact;
 
@@ -98,17 +97,10 @@ fn refused_object(inputs: Inputs<'_>) -> Option<Problem> {
     Some(Spec.problem(Reason::ObjectRefused, refusal))
 }
 
-/// Whatever the planner still has to do, apart from telling everyone about the roles.
 fn next_step(inputs: Inputs<'_>) -> Option<Problem> {
-    let plan = inputs.plan;
-    let is_change = |action: &Action| {
-        !action.only_propagates_view() && !matches!(action, Action::LabelPod { .. })
-    };
-    let planned = plan.actions.iter().find(|step| is_change(&step.action));
-    let planned = planned.map(|step| (step.action.to_string(), &step.why));
-    let deferred = plan.deferred.first();
-    let (what, why) = planned.or_else(|| deferred.map(|step| (step.what.clone(), &step.why)))?;
-    Some(Spec.problem(Reason::Progressing, what).with_remedy(why))
+    let step = requests::next_steps(inputs.plan).into_iter().next()?;
+    let problem = Spec.problem(Reason::Progressing, step.action);
+    Some(problem.with_remedy(step.why))
 }
 
 /// The planner has no step for a preference that names nothing, or a node that is unfit to take over.

@@ -35,6 +35,7 @@ use self::fields::{saturating_i32, saturating_i64, truncate_text};
 pub(crate) use self::inputs::Inputs;
 pub use self::internal_error::{after_internal_error, after_refusal};
 pub use self::normalize::{differs, strip_numbers};
+pub(crate) use self::requests::stored_row;
 pub(crate) use crate::model::problem::{Aspect, Problems, State};
 use crate::model::{Moment, Observation, problem};
 use crate::plan::Plan;
@@ -148,7 +149,6 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     routes::report(inputs, &mut problems);
     problems.list.extend(storage::import(inputs));
     problems.list.extend(storage::warnings(inputs));
-    problems.list.extend(scrubs::mismatch(inputs));
     problems.list.extend(inputs.planned(Aspect::Damage));
     problems.list.extend(nodes::slow(inputs));
     problems.list.extend(drift::differences(inputs));

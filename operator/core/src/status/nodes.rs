@@ -165,11 +165,8 @@ pub(super) fn check_health(
         return Err(format!("it {progress}"));
     }
     let problem = match report.role {
-        NodeRole::Primary if report.memory_full.is_some() => {
-            "it refuses writes: its keys fill its memory"
-        }
-        NodeRole::Primary if report.quota_reached => {
-            "it refuses writes: its database has reached its quota"
+        NodeRole::Primary if let Some(shortage) = report.shortage() => {
+            return Err(format!("it refuses writes: {}", shortage.message));
         }
         NodeRole::Primary if report.serving => return Ok("it accepts writes"),
         NodeRole::Primary => "it is primary but not serving yet",

@@ -4,12 +4,22 @@
 use std::cmp::Reverse;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::{NextStep, OptionStatus, OrderOutcome, OrderStatus, names};
+use standby_api::{NextStep, OptionStatus, OrderOutcome, OrderStatus, StandbyClusterStatus, names};
 
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
-use crate::model::Moment;
+use crate::model::{Action, Moment};
 use crate::plan::{Plan, RequestVerdict};
+
+/// The row that the `stored` status has for the request `name` with this value.
+pub(crate) fn stored_row<'a>(
+    stored: Option<&'a StandbyClusterStatus>,
+    name: &str,
+    value: &str,
+) -> Option<&'a OrderStatus> {
+    let mut rows = stored?.orders.iter();
+    rows.find(|row| row.order == name && row.value == value)
+}
 
 /// The stored rows merged with the current requests, newest first. A withdrawn request keeps its
 /// last row.
@@ -76,14 +86,14 @@ pub(super) fn options(plan: &Plan) -> Vec<OptionStatus> {
         .collect()
 }
 
-/// The planned, withheld and deferred steps, without the idempotent actions that every plan
-/// repeats.
+/// The planned, withheld and deferred steps, apart from telling everyone about the roles.
 pub(super) fn next_steps(plan: &Plan) -> Vec<NextStep> {
     let planned = plan
         .actions
         .iter()
         .chain(plan.withheld.iter().flatten())
         .filter(|planned| !planned.action.only_propagates_view())
+        .filter(|planned| !matches!(planned.action, Action::LabelPod { .. }))
         .map(|planned| (planned.action.to_string(), &planned.why));
     let deferred = plan
         .deferred

@@ -1,14 +1,13 @@
-//! `status.scrubs`, the condition `DataDamaged`, and the outcome of a requested scrub.
+//! `status.scrubs`, and the outcome of a requested scrub.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::orders::short;
-use standby_api::reasons::ConditionReason;
 use standby_api::{OrderOutcome, ScrubStatus, names};
 
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
-use super::problem::{Aspect, Problem};
+use super::requests::stored_row;
 use crate::model::{NodeFacts, Observation, ScrubReport};
 use crate::plan::RequestVerdict;
 use crate::rules::damage;
@@ -69,23 +68,13 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
     })
 }
 
-/// Copies that differ. The planner finds the other problems of `DataDamaged`.
-pub(super) fn mismatch(inputs: Inputs<'_>) -> Option<Problem> {
-    let why = damage::hash_mismatch(inputs.observation)?;
-    Some(Aspect::Damage.problem(ConditionReason::HashMismatch, why))
-}
-
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
 /// the node has been rebuilt by then, or if a node could not be verified.
 pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<RequestVerdict> {
     let observation = inputs.observation;
     let name = short(names::ANNOTATION_SCRUB);
     let value = observation.cluster.requests.scrub.as_ref()?;
-    let mut orders = inputs
-        .previous
-        .into_iter()
-        .flat_map(|status| &status.orders);
-    let accepted = match orders.find(|row| row.order == name && row.value == *value) {
+    let accepted = match stored_row(inputs.previous, name, value) {
         Some(row) if row.outcome != OrderOutcome::Accepted => return None,
         row => row.map(|row| &row.time),
     };

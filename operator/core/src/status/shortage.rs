@@ -1,6 +1,6 @@
 //! Describes a node that is out of space, with a remedy that the spec does not have yet.
 
-use standby_api::reasons::{ConditionReason as Reason, Phase};
+use standby_api::reasons::Phase;
 
 use super::inputs::Inputs;
 use super::problem::State;
@@ -35,29 +35,11 @@ pub(super) fn witness(inputs: Inputs<'_>) -> Option<&NodeReport> {
 /// The state of the writes if the primary rejects them for lack of space.
 pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<State> {
     let primary = witness(inputs)?;
-    let name = &primary.node.name;
-    let (reason, problem) = if primary.disk_full {
-        let state = if primary.storage.inodes_low {
-            "is out of inodes"
-        } else {
-            "is full"
-        };
-        (Reason::DiskFull, format!("the disk of {name} {state}"))
-    } else if let Some(limit) = primary.memory_full {
-        let mib = limit >> 20;
-        let problem =
-            format!("the keys on {name} fill their share of its memory limit of {mib} MiB");
-        (Reason::MemoryFull, problem)
-    } else if primary.quota_reached {
-        let problem = format!("the database on {name} has reached its quota");
-        (Reason::QuotaReached, problem)
-    } else {
-        return None;
-    };
+    let shortage = primary.shortage()?;
     let remedy = remedy(inputs, primary).map(|remedy| format!("; {}", remedy.text()));
     let remedy = remedy.unwrap_or_default();
-    let message = format!("writes are refused: {problem}{remedy}");
-    Some(State::fails(reason, message))
+    let message = format!("writes are refused: {}{remedy}", shortage.message);
+    Some(State::fails(shortage.reason, message))
 }
 
 /// The remedy for the node of `report`, if it is full.

@@ -33,8 +33,6 @@
 //! This module decides which nodes are healthy and which pods are held. The planner acts on that
 //! (`plan/trials.rs`) and gives its verdicts, which step the state machine in `reconciler/trial.rs`.
 
-use standby_api::reasons::ConditionReason as Reason;
-
 use super::availability::{Serving, is_not_running};
 use super::space;
 use crate::health::connectivity::is_resyncing;
@@ -126,7 +124,8 @@ fn check_healthy(observation: &Observation, name: &str, facts: &NodeFacts) -> Re
     }
     let serving = Serving::of(observation).ok_or("the primary is not in its role")?;
     serving.check_stable(name)?;
-    report.and_then(NodeReport::shortage).map_or(Ok(()), Err)
+    let shortage = report.and_then(NodeReport::shortage);
+    shortage.map_or(Ok(()), |shortage| Err(shortage.message))
 }
 
 /// The nodes that are healthy with the current spec. In a reopened trial, only its node counts.
@@ -182,10 +181,7 @@ pub(crate) fn low_limit(observation: &Observation) -> Option<Problem> {
         let report = facts.live().filter(|report| !report.disk_full)?;
         let shortage = report.shortage()?;
         let stops_update = !facts.never_promoted && is_under_trial(observation, name, facts);
-        stops_update.then(|| match report.memory_full {
-            Some(_) => space::low_limit(Reason::MemoryFull, &shortage),
-            None => space::low_limit(Reason::QuotaReached, &shortage),
-        })
+        stops_update.then(|| space::low_limit(shortage.reason, &shortage.message))
     })
 }
 

@@ -13,13 +13,7 @@ use crate::spec::policy::MayMove;
 
 /// The nodes in the spec whose PVC has another class than it names, in the order of replacement.
 pub(crate) fn in_other_class(observation: &Observation) -> Vec<&str> {
-    let cluster = &observation.cluster;
-    let lacks_class = |name: &&str| {
-        let pvc = observation.pvc(name);
-        let class = cluster.desired_for(name).storage_class.as_deref();
-        pvc.is_some_and(|pvc| pvc.lacks_class(class))
-    };
-    in_replacement_order(observation, lacks_class)
+    in_replacement_order(observation, |name| observation.lacks_class(name))
 }
 
 /// The nodes in the spec whose volume `is_due`, in the order of replacement.
@@ -103,7 +97,7 @@ pub(crate) fn check_data_fits(observation: &Observation, name: &str) -> Result<(
     };
     // A volume that is no smaller than the old one is enough. A storage class may provide more than
     // a PVC requests, so the requested sizes are comparable only within one class.
-    let is_same_class = !pvc.lacks_class(desired.storage_class.as_deref());
+    let is_same_class = !observation.lacks_class(name);
     if bytes >= own.disk_total_bytes || (is_same_class && bytes >= pvc.reached_bytes()) {
         return Ok(());
     }
@@ -155,16 +149,7 @@ fn check_moved_volumes(observation: &Observation) -> Result<(), Delay> {
         return Ok(());
     };
     for (name, facts) in &observation.nodes {
-        let class = observation
-            .cluster
-            .desired_for(name)
-            .storage_class
-            .as_deref();
-        let has_moved = facts
-            .pvc
-            .as_ref()
-            .is_some_and(|pvc| !pvc.lacks_class(class));
-        if has_moved
+        if !observation.lacks_class(name)
             && let Some(report) = facts.live()
             && let Some(why) = report.lacks_space_unlike(primary)
         {
