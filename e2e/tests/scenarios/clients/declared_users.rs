@@ -40,7 +40,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     backups::wait_until_archiving(&db).await?;
     let mut hosted = Box::pin(HostedApiServer::start(env, &db)).await?;
 
-    expect_separation(env, &db, &hosted.api).await?;
+    Box::pin(expect_separation(env, &db, &hosted.api)).await?;
     expect_inherited_label(env).await?;
     for is_from_backup in [false, true] {
         hosted = Box::pin(undo_deletion(env, &db, &store, hosted, is_from_backup)).await?;

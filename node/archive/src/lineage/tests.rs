@@ -58,8 +58,13 @@ fn the_source_is_the_named_archive_or_the_end_of_the_chain() {
     assert_eq!(chosen(&lineage(&CHAIN), None).unwrap(), "c");
     assert_eq!(chosen(&lineage(&CHAIN[1..]), None).unwrap(), "c");
     assert_eq!(chosen(&lineage(&CHAIN), Some("a")).unwrap(), "a");
-    let mistaken = lineage(&CHAIN).source(None, Some("b"), "url").cloned();
-    assert_refused(mistaken.map(|(id, _)| id), ARCHIVE_AMBIGUOUS, "a new ID");
+    let mistaken = lineage(&CHAIN);
+    let mistaken = mistaken.source(None, Some("b"), "url");
+    assert_refused(
+        mistaken.map(|(id, _)| id.to_owned()),
+        ARCHIVE_AMBIGUOUS,
+        "a new ID",
+    );
 
     let fork = lineage(&[CHAIN[0], CHAIN[1], ("c", Some("a"))]);
     assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "manifest: b (");

@@ -616,7 +616,7 @@ async fn a_tenant_rewinds_only_its_prefix_over_mutual_tls() {
 async fn a_time_is_found_after_a_failover_and_a_restart_until_it_is_compacted() {
     let before_start = Timestamp::now();
     let mut cluster = start(2).await;
-    let mut client = cluster.client(0).await.expect("connect");
+    let mut client = cluster.client(0).await;
     let rng = &mut StdRng::seed_from_u64(1);
     scramble(&mut client, rng).await;
     let (wanted, target) = values(&mut client).await;
@@ -633,7 +633,7 @@ async fn a_time_is_found_after_a_failover_and_a_restart_until_it_is_compacted() 
     catch_up(&cluster, 1).await;
     let mut plugin = Plugin::of(&cluster, None);
     plugin.link.fail_over(&mut cluster).await;
-    let mut client = cluster.client(1).await.expect("connect");
+    let mut client = cluster.client(1).await;
     let mut rewind = async |time| {
         let keys = Keys::Prefix(PREFIX.into());
         plugin.run(keys, Source::Time(time), false).await

@@ -6,7 +6,7 @@ use standby_api::names::ANNOTATION_FENCE;
 use standby_api::reasons::EventReason;
 use standby_core::Position;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::{Action, NodeFacts, Recorded, TaskPod};
+use standby_operator_core::model::{Action, ArchivedRange, NodeFacts, Recorded, TaskPod};
 use standby_operator_core::resources::backup::Task;
 
 use super::restore::{new_cluster_with, succeed};

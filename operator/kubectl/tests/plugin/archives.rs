@@ -43,7 +43,7 @@ async fn run(server: &Server, line: &str) -> (Result<String>, String) {
         archive("kept", "k"),
         archive("old", "beef")
     ]);
-    let log = tempfile::NamedTempFile::new().unwrap();
+    let log = tempfile::NamedTempFile::new().expect("a file");
     let script = format!(
         r#"echo "$*" >> {}
         case "$*" in *=old/live) echo "error: may still run" >&2; exit 1;; esac
@@ -58,8 +58,8 @@ async fn run(server: &Server, line: &str) -> (Result<String>, String) {
     let mut printed = Vec::new();
     let mut output = Output::to(arguments.global.output, &mut printed);
     let result = execute(&client, arguments.verb, &mut output).await;
-    let printed = result.map(|_| String::from_utf8(printed).unwrap());
-    (printed, std::fs::read_to_string(log).unwrap())
+    let printed = result.map(|_| String::from_utf8(printed).expect("text"));
+    (printed, std::fs::read_to_string(log).expect("the log"))
 }
 
 #[tokio::test]
@@ -96,8 +96,8 @@ async fn an_archive_is_deleted_only_if_nothing_may_use_it() {
     assert_refused("--delete kept/k --cluster shop/db", "belongs to").await;
     assert_refused("--delete old/beef --cluster test/db", "must match").await;
 
-    let (live, _) = run(&server, "--delete old/live --cluster shop/db").await;
-    let error = live.unwrap_err().to_string();
+    let (running, _) = run(&server, "--delete old/live --cluster shop/db").await;
+    let error = running.unwrap_err().to_string();
     assert_eq!(error, "pod shop/db-backup: may still run");
     let line = "--delete old/beef --cluster shop/db";
     let (printed, calls) = run(&server, line).await;
