@@ -782,13 +782,57 @@ spec:
                     minimum: 16777216.0
                     type: integer
                   tenantQuota:
-                    description: What each tenant, an etcd user without the root role, may store with its history, such as 400Mi. From 1Mi to half of the quota. Needs auth and autoCompactionRetention. Lowering it deletes nothing.
+                    description: What each tenant, an etcd user without the root role, may store with its history, such as 400Mi. From 1Mi to half of the quota. Needs autoCompactionRetention, and auth or users. Lowering it deletes nothing.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - messageExpression: '''tenantQuota must be a quantity of at least 1Mi, such as 400Mi, was "'' + self + ''"'''
                       rule: isQuantity(self) && quantity(self).compareTo(quantity('1Mi')) >= 0
+                  users:
+                    description: Users that may use only their own keys. The first one enables authentication, and NAME-client-tls then keeps its access unless auth is set. Changes need no restart.
+                    items:
+                      description: A user of etcd, and its permissions.
+                      properties:
+                        kubeApiserverPrefix:
+                          description: Grants what a kube-apiserver with this --etcd-prefix needs, such as /registry.
+                          maxLength: 256
+                          minLength: 2
+                          pattern: ^(/[^/]+)+/?$
+                          type: string
+                        name:
+                          description: The user's name. Its client certificate is in the Secret NAME-user-USER.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                          x-kubernetes-validations:
+                          - message: a user's name must not be root, nor end in -tls as the nodes' Secrets do
+                            rule: self != 'root' && !self.endsWith('-tls')
+                        read:
+                          description: Key prefixes that it may read and watch, such as /config/.
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 16
+                          type: array
+                        readWrite:
+                          description: Key prefixes that it may also write.
+                          items:
+                            maxLength: 256
+                            minLength: 1
+                            type: string
+                          maxItems: 16
+                          type: array
+                      required:
+                      - name
+                      type: object
+                    maxItems: 100
+                    type: array
+                    x-kubernetes-validations:
+                    - message: each user needs a name of its own
+                      rule: self.all(a, self.exists_one(b, a.name == b.name))
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .quota
@@ -797,8 +841,8 @@ spec:
                 - message: set only one of autoCompactionRetention, autoCompactionRetentionMs and autoCompactionRevisions
                   rule: '(has(self.autoCompactionRetention) ? 1 : 0) + (has(self.autoCompactionRetentionMs) ? 1 : 0) + (has(self.autoCompactionRevisions) ? 1 : 0) <= 1'
                 - fieldPath: .tenantQuota
-                  message: tenantQuota needs auth, which tells tenants apart, and autoCompactionRetention, which frees what they delete
-                  rule: '!has(self.tenantQuota) || (has(self.auth) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))'
+                  message: tenantQuota needs auth or users, which tell tenants apart, and autoCompactionRetention, which frees what they delete
+                  rule: '!has(self.tenantQuota) || ((has(self.auth) || has(self.users)) && (has(self.autoCompactionRetention) || has(self.autoCompactionRetentionMs)))'
               failover:
                 default:
                   detection:
@@ -1024,6 +1068,24 @@ spec:
                   type: string
                 maxItems: 8
                 type: array
+              inheritedMetadata:
+                description: Labels and annotations for every object of the cluster, including pods, PVCs and Secrets. A change restarts no node. The operator's own keys are reserved.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      maxLength: 4096
+                      type: string
+                    description: Additional annotations.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      maxLength: 63
+                      type: string
+                    description: Additional labels.
+                    maxProperties: 32
+                    type: object
+                type: object
               instances:
                 default: 3
                 description: 'Number of nodes. Each holds a full copy: one primary, its synchronous standbys, and the rest are read replicas. 1 requires durability Available.'
@@ -1217,20 +1279,20 @@ spec:
                 type: object
               podMetadata:
                 default: {}
-                description: Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are reserved.
+                description: Labels and annotations for the pods, which override inheritedMetadata. A change replaces the pods. The operator's own keys are reserved.
                 properties:
                   annotations:
                     additionalProperties:
                       maxLength: 4096
                       type: string
-                    description: Annotations added to every pod.
+                    description: Additional annotations.
                     maxProperties: 32
                     type: object
                   labels:
                     additionalProperties:
                       maxLength: 63
                       type: string
-                    description: Labels added to every pod.
+                    description: Additional labels.
                     maxProperties: 32
                     type: object
                 type: object
@@ -1441,7 +1503,7 @@ spec:
                           additionalProperties:
                             maxLength: 63
                             type: string
-                          description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                          description: Additional labels. The operator's own keys are reserved.
                           maxProperties: 32
                           type: object
                         loadBalancerClass:
@@ -1613,7 +1675,7 @@ spec:
                         additionalProperties:
                           maxLength: 63
                           type: string
-                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        description: Additional labels. The operator's own keys are reserved.
                         maxProperties: 32
                         type: object
                       loadBalancerClass:
@@ -1665,7 +1727,7 @@ spec:
                         additionalProperties:
                           maxLength: 63
                           type: string
-                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        description: Additional labels. The operator's own keys are reserved.
                         maxProperties: 32
                         type: object
                       loadBalancerClass:
@@ -1717,7 +1779,7 @@ spec:
                         additionalProperties:
                           maxLength: 63
                           type: string
-                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        description: Additional labels. The operator's own keys are reserved.
                         maxProperties: 32
                         type: object
                       loadBalancerClass:
@@ -1773,7 +1835,7 @@ spec:
                         additionalProperties:
                           maxLength: 63
                           type: string
-                        description: Additional labels. Keys under standby.dev and app.kubernetes.io are reserved.
+                        description: Additional labels. The operator's own keys are reserved.
                         maxProperties: 32
                         type: object
                       loadBalancerClass:
@@ -2007,7 +2069,13 @@ spec:
               rule: '!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0'
             - fieldPath: .etcd
               message: 'the fields of etcd need interface: Etcd'
-              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))
+              rule: self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth) || has(self.etcd.users))
+            - fieldPath: .etcd.users
+              message: 'etcd.users needs tls.client: Mutual, because a certificate identifies each user'
+              rule: '!has(self.etcd) || !has(self.etcd.users) || self.etcd.users.size() == 0 || self.tls.client == ''Mutual'''
+            - fieldPath: .etcd.users
+              message: 'removing etcd.users would leave the users their access: set it to [] first'
+              rule: '!has(oldSelf.etcd) || !has(oldSelf.etcd.users) || oldSelf.etcd.users.size() == 0 || (has(self.etcd) && has(self.etcd.users))'
             - fieldPath: .zeo
               message: 'zeo needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.zeo)
