@@ -615,7 +615,7 @@ async fn a_tenant_rewinds_only_its_prefix_over_mutual_tls() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_time_is_found_after_a_failover_and_a_restart_until_it_is_compacted() {
     let before_start = Timestamp::now();
-    let mut cluster = start(2).await;
+    let mut cluster = start::<Client>(2).await;
     let mut client = cluster.client(0).await;
     let rng = &mut StdRng::seed_from_u64(1);
     scramble(&mut client, rng).await;
