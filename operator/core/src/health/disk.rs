@@ -3,7 +3,7 @@
 use standby_core::Micros;
 
 use crate::limits;
-use crate::model::{NodeReport, Observation};
+use crate::model::{NodeFacts, NodeReport, Observation};
 
 /// Whether a node, in any role, reports that its log or state machine has been stuck for too long.
 pub(crate) fn is_hung(observation: &Observation, report: &NodeReport) -> bool {
@@ -31,6 +31,12 @@ pub(crate) fn cannot_take_writes(observation: &Observation, name: &str) -> bool 
         (Some(report), Some(primary)) => report.lacks_space_unlike(primary).is_some(),
         _ => false,
     }
+}
+
+/// Whether the node `name` can take writes, and has no damaged files.
+pub(crate) fn is_sound(observation: &Observation, name: &str) -> bool {
+    !cannot_take_writes(observation, name)
+        && !observation.node(name).is_some_and(NodeFacts::is_damaged)
 }
 
 /// How long a state machine may apply the same entries before it counts as stuck.

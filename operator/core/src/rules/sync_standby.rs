@@ -239,11 +239,12 @@ pub(crate) fn swap_for_sound_disk(observation: &Observation, view: &View) -> Opt
             }
             _ => return None,
         };
+        // A node whose volume moves next has just given up the role, and would do so again.
+        let stays = |node: &NodeId| rollout::demotion_reason(observation, &node.name).is_none();
+        let mut replacements = lasting_replacements(observation, view, old).into_iter();
         Some(Swap {
             old: old.clone(),
-            new: lasting_replacements(observation, view, old)
-                .into_iter()
-                .next()?,
+            new: replacements.find(stays)?,
             advantage: advantage.to_owned(),
         })
     })
@@ -278,8 +279,7 @@ pub(super) fn can_relieve(observation: &Observation, node: &NodeId, old: &NodeId
         && observation.is_active(name)
         // Every pod may be due for days, until a maintenance window opens.
         && (!rollout::is_due(observation, name) || rollout::is_due(observation, &old.name))
-        && !disk::cannot_take_writes(observation, name)
-        && !is_damaged(observation, node)
+        && disk::is_sound(observation, name)
 }
 
 /// The nodes without a role that could become a standby immediately and relieve `old`, best first.

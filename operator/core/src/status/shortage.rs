@@ -4,7 +4,8 @@ use standby_api::reasons::Phase;
 
 use super::inputs::Inputs;
 use super::problem::State;
-use crate::health::{connectivity, writes};
+use crate::health::connectivity;
+use crate::health::writes::{self, Obstacle};
 use crate::model::{NodeReport, Observation, PvcFacts};
 use crate::plan::RolloutStep;
 use crate::rules::rollout::{self, space};
@@ -114,7 +115,9 @@ fn volume_replacement(observation: &Observation, full: &str) -> String {
     if let Some(name) = observation.cluster.wanted.iter().find(is_awaited) {
         return format!("{problem}: {name} must first run and catch up");
     }
-    if observation.cluster.wanted.len() < 3 {
+    // A full node cannot become the standby, so the others would never work without a new one.
+    let lacks_standby = writes::obstacle(observation) == Some(Obstacle::NoStandby);
+    if observation.cluster.wanted.len() < 3 || lacks_standby {
         return format!("{problem}: add a node");
     }
     let order = rollout::in_replacement_order(observation, is_due);

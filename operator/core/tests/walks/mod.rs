@@ -35,7 +35,7 @@ use std::{env, panic, thread};
 
 use self::walk::Walk;
 
-const DEFAULT_SEEDS: &str = "0..3000";
+const DEFAULT_SEEDS: &str = "0..3200";
 /// Shrinking plays a walk dozens of times.
 const SHRUNK_MAX: usize = 5;
 /// The name of the threads whose panics are reported as failures.

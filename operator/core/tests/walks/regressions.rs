@@ -313,3 +313,49 @@ fn a_standby_is_rolled_back_with_a_primary_that_is_full_by_its_spec() {
     ];
     assert_passes(2, &[], &events);
 }
+
+#[test]
+fn a_new_primary_whose_followers_are_all_full_gets_a_standby() {
+    let events = [(Fault(AllDisksFull), 0), (Fault(AllHostsCordoned), 0)];
+    assert_passes(2, &[Unexpandable], &events);
+}
+
+#[test]
+fn an_update_does_not_hand_the_standby_role_to_a_node_at_its_quota() {
+    let events = [(Change(TooLowQuota), 0), (Fault(FollowerHostsExpire), 0)];
+    assert_passes(3, &[LocalVolumes, Toleration], &events);
+}
+
+#[test]
+fn an_update_does_not_hand_the_standby_role_to_a_full_disk() {
+    let events = [
+        (Fault(AllHostsCordoned), 0),
+        (Change(RefusedPod), 0),
+        (Fault(AllDisksFull), 0),
+    ];
+    assert_passes(3, &[LocalVolumes, Unexpandable], &events);
+}
+
+#[test]
+fn a_single_node_that_is_full_with_an_abandoned_spec_gets_the_last_healthy_one() {
+    let events = [
+        (Change(PodSettings), 17),
+        (Change(TooLowQuota), 1),
+        (Fault(Drain(Primary)), 10),
+        (Change(MistypedConfigMap), 0),
+    ];
+    assert_passes(1, &[], &events);
+}
+
+#[test]
+fn a_standby_that_has_returned_is_not_replaced_without_a_dry_run() {
+    let events = [
+        (Fault(ExceededQuota), 0),
+        (Change(MistypedTimeZone), 0),
+        (Fault(DiskFull(Primary)), 0),
+        (Change(MissingSecret), 0),
+        (Fault(HostDown(Standby)), 0),
+        (Fault(OperatorRestart), 0),
+    ];
+    assert_passes(3, &[OfflineExpansion], &events);
+}

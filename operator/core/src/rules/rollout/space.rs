@@ -78,7 +78,8 @@ pub(crate) fn is_raised_for(observation: &Observation, name: &str) -> bool {
 }
 
 /// Whether the node has an unproved spec, and is full although it might not be with the last healthy
-/// one. That has a higher limit, or the data fits another node that still runs with it.
+/// one. That has a higher limit, or the data fits another node that still runs with it. An unknown spec
+/// is also suspected if no such node is left.
 pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
     let desired = observation.cluster.desired_for(name);
     let report = observation.live_by_name(name);
@@ -89,8 +90,8 @@ pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
         .live_reports()
         .filter(|other| old_limits(observation, &other.node.name).is_some());
     if is_outdated(observation, name) {
-        return has_unknown_spec(observation, name)
-            && with_old_spec.any(|other| !other.quota_reached);
+        let best = with_old_spec.min_by_key(|other| other.quota_reached);
+        return has_unknown_spec(observation, name) && best.is_none_or(|best| !best.quota_reached);
     }
     let old = desired.trial.fallback();
     let old = old.and_then(|hash| desired.earlier_limits.get(hash));

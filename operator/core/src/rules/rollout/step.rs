@@ -7,6 +7,7 @@ use super::due::{Cause, Due, due, is_due};
 use super::evacuation::Evacuation;
 use super::trial::Hold;
 use super::{separation, volumes};
+use crate::health::disk::is_sound;
 use crate::model::Observation;
 use crate::spec::policy::MayMove;
 
@@ -180,9 +181,11 @@ fn choose_by_role(
         .copied()
         .filter(|name| !view.needs(name) && !observation.is_fenced(name))
         .collect();
+    // A spare that is due and not sound would hand the role back at once.
+    let has_sound_spare = spares.iter().any(|name| is_sound(observation, name));
     for standby in queue.iter().filter(|due| observation.is_standby(due.name)) {
         let has_updated_spare = spares.iter().any(|name| !is_due(observation, name));
-        if has_updated_spare || (!standby.role_only && !spares.is_empty()) {
+        if has_updated_spare || (!standby.role_only && has_sound_spare) {
             return Some(RolloutStep::demote(standby, left));
         }
         if !standby.role_only {
