@@ -202,6 +202,13 @@ impl ClusterFacts {
         self.desired.interface.profile()
     }
 
+    /// Every node in the spec, whether or not it exists now.
+    pub(crate) fn specified_nodes(&self) -> impl Iterator<Item = &String> {
+        let groups = self.groups.iter().filter(|group| group.never_promoted);
+        let members = groups.flat_map(|group| &group.members);
+        self.wanted.iter().chain(members)
+    }
+
     /// The group that the pod name `node` implies.
     #[must_use]
     pub fn group_name_of(&self, node: &str) -> GroupName {

@@ -179,8 +179,7 @@ fn is_routine_deletion(observation: &Observation, action: &Action) -> bool {
         return false;
     };
     let cluster = &observation.cluster;
-    let members = cluster.groups.iter().flat_map(|group| &group.members);
-    let is_surplus = !members.chain(&cluster.wanted).any(|name| name == node);
+    let is_surplus = !cluster.specified_nodes().any(|name| name == node);
     let is_damaged = observation
         .any_node(node)
         .is_some_and(NodeFacts::is_damaged);

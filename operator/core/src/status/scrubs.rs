@@ -8,19 +8,9 @@ use standby_api::{OrderOutcome, ScrubStatus, names};
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
 use super::requests::stored_row;
-use crate::model::{NodeFacts, Observation, ScrubReport};
+use crate::model::{NodeFacts, ScrubReport};
 use crate::plan::RequestVerdict;
 use crate::rules::damage;
-
-/// Every node in the spec, whether or not it exists now.
-fn wanted(observation: &Observation) -> impl Iterator<Item = &String> {
-    let cluster = &observation.cluster;
-    let groups = cluster.groups.iter().filter(|group| group.never_promoted);
-    cluster
-        .wanted
-        .iter()
-        .chain(groups.flat_map(|group| &group.members))
-}
 
 fn percent(scrub: &ScrubReport) -> Option<u64> {
     let pass = scrub.pass.as_ref()?;
@@ -28,7 +18,8 @@ fn percent(scrub: &ScrubReport) -> Option<u64> {
 }
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<ScrubStatus> {
-    let rows = wanted(inputs.observation).filter_map(|name| row(inputs, name));
+    let nodes = inputs.observation.cluster.specified_nodes();
+    let rows = nodes.filter_map(|name| row(inputs, name));
     rows.take(names::SCRUB_ROWS_MAX).collect()
 }
 
@@ -88,7 +79,7 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
     let mut nodes = 0;
     let mut remaining = 0;
     let mut pending = Vec::new();
-    for node in wanted(observation) {
+    for node in observation.cluster.specified_nodes() {
         nodes += 1;
         let facts = observation
             .any_node(node)

@@ -26,10 +26,7 @@ pub(super) fn import(inputs: Inputs<'_>) -> Option<Problem> {
 pub(super) fn warnings(inputs: Inputs<'_>) -> Vec<Problem> {
     let observation = inputs.observation;
     let mut warnings = Vec::new();
-    let reports = observation
-        .nodes
-        .values()
-        .filter_map(|facts| facts.report.as_ref());
+    let reports = observation.last_reports();
     let low = reports.filter(|report| report.storage.inodes_low);
     let low: Vec<&str> = low.map(|report| report.node.name.as_str()).collect();
     if !low.is_empty() {

@@ -10,6 +10,7 @@ pub(crate) struct BlockedRollout {
     pub node: String,
     /// When the wait began, or when the node last made progress.
     pub since: Micros,
+    was_live: bool,
     lowest: Option<Remaining>,
 }
 
@@ -27,12 +28,18 @@ impl BlockedRollout {
         Self {
             node,
             since: now,
+            was_live: false,
             lowest: None,
         }
     }
 
-    /// Restarts the timer if the node has come closer to the primary.
+    /// Restarts the timer if the node has returned, or has come closer to the primary.
     pub(crate) fn observe(&mut self, observation: &Observation, now: Micros) {
+        let is_live = observation.live_by_name(&self.node).is_some();
+        if is_live && !self.was_live {
+            self.since = now;
+        }
+        self.was_live = is_live;
         let Some(mut current) = Remaining::of(observation, &self.node) else {
             return;
         };

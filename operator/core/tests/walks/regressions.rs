@@ -348,7 +348,7 @@ fn a_single_node_that_is_full_with_an_abandoned_spec_gets_the_last_healthy_one()
 }
 
 #[test]
-fn a_standby_that_has_returned_is_not_replaced_without_a_dry_run() {
+fn a_node_that_has_just_returned_is_not_replaced_for_blocking_an_update() {
     let events = [
         (Fault(ExceededQuota), 0),
         (Change(MistypedTimeZone), 0),
