@@ -86,11 +86,7 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let tracker = self.ctx.tracker;
         let pod = observation.node(name).and_then(NodeFacts::active_pod);
-        let blocked = tracker
-            .rollout_blocked_on
-            .as_ref()
-            .filter(|blocked| blocked.node == name);
-        let (Some(pod), Some(blocked)) = (pod, blocked) else {
+        let (Some(pod), Some(blocked)) = (pod, &tracker.rollout_blocked_on) else {
             return;
         };
         let is_healthy = tracker.timers.healthy.started_at().is_some();

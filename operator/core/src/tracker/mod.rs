@@ -44,7 +44,7 @@ use self::volume_sizes::VolumeSizes;
 use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
 use crate::limits;
-use crate::model::{Moment, NodeFacts, NodeReport, NodeRole, Observation, PhaseExt};
+use crate::model::{Aspect, Moment, NodeFacts, NodeReport, NodeRole, Observation, PhaseExt};
 use crate::rules::rollout::is_outdated;
 
 /// Maximum number of suspicion-based failovers kept. It exceeds any allowed `failover.limit`.
@@ -189,8 +189,7 @@ impl Tracker {
         self.replicas.restore(status, moment);
         self.certificates.restore(status);
         self.outage = Outage::restore(status, moment);
-        let mut reasons = status.conditions.iter().map(|condition| &condition.reason);
-        let is_hibernated = reasons.any(|reason| reason == Phase::Hibernated.as_str());
+        let is_hibernated = Aspect::Writes.had(Phase::Hibernated, status);
         let epoch = status.epoch.filter(|_| is_hibernated);
         self.hibernated_epoch = epoch.map(|epoch| Epoch(epoch.unsigned_abs()));
         self.suspicion_failovers.clear();
