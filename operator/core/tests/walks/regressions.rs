@@ -359,3 +359,25 @@ fn a_node_that_has_just_returned_is_not_replaced_for_blocking_an_update() {
     ];
     assert_passes(3, &[OfflineExpansion], &events);
 }
+
+#[test]
+fn full_disks_are_remounted_although_the_new_spec_lacks_a_config_map() {
+    let events = [
+        (Fault(AllDisksFull), 1),
+        (Event::FollowStatus, 0),
+        (Change(MistypedConfigMap), 0),
+    ];
+    assert_passes(2, &[OfflineExpansion], &events);
+}
+
+#[test]
+fn a_full_primary_is_remounted_although_the_new_spec_is_refused() {
+    let events = [
+        (Change(LargerVolumes), 0),
+        (Fault(DiskFull(Primary)), 0),
+        (Change(RefusedPod), 0),
+    ];
+    for nodes in [2, 3] {
+        assert_passes(nodes, &[OfflineExpansion], &events);
+    }
+}

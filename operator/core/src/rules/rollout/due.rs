@@ -1,7 +1,5 @@
 //! Which pods are due for replacement, and why.
 
-use std::time::Duration;
-
 use super::availability::{is_not_running, is_outdated};
 use super::evacuation::Evacuation;
 use super::space;
@@ -94,13 +92,12 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     let facts = observation.node(name)?;
     // A pod or volume that is being deleted is already being replaced.
     let pod = facts.active_pod().filter(|_| facts.is_active())?;
-    let pvc = facts.pvc.as_ref();
     let requested = observation.cluster.requests.restarts(name, &pod.uid);
     if pod.may_be_restoring() && !requested {
         return None;
     }
     let outdated = is_outdated(observation, name);
-    let resize_pending = pvc.is_some_and(|pvc| needs_remount(observation, pvc, pod));
+    let resize_pending = needs_remount(observation, facts);
     let hold = trial::hold(observation, name).filter(|_| outdated);
     // The pod may tolerate the taint of its expiring host, but its replacement would stay pending.
     let is_evacuated = pod.host.is_some()
@@ -143,7 +140,6 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
         && !pod.finished
         && pod.container.has_started()
         && (just_exited || updated_pod_is_failing(observation, name));
-    let is_full = facts.live().is_some_and(NodeReport::needs_larger_volume);
     Some(Due {
         name,
         facts,
@@ -152,7 +148,8 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
         role_only,
         update_blocked: role_only && (outdated || resize_pending),
         may_recover: may_still_start || is_left_to_kubelet,
-        makes_room: (resize_pending && is_full) || space::is_raised_for(observation, name),
+        makes_room: remount_makes_room(observation, facts)
+            || space::is_raised_for(observation, name),
         hold: hold.filter(|_| cause == Cause::Outdated && !role_only),
         revision,
     })
@@ -163,9 +160,9 @@ fn revision_during_trial(cause: Cause, hold: Option<&Hold>, facts: &NodeFacts) -
     match (cause, hold) {
         // A drain or a remount must not depend on an untried spec.
         (Cause::Cordoned | Cause::ResizePending, _) => Revision::LastHealthy,
-        // Without a hold, this pod goes under trial. The user can override two of the holds by
+        // Without a hold, this pod goes under trial. The user can override some of the holds by
         // requesting a restart.
-        (_, None) | (Cause::Requested, Some(Hold::RolledBack(_) | Hold::ClusterFirst)) => {
+        (_, None) | (Cause::Requested, Some(Hold::RolledBack(_) | Hold::Behind(_))) => {
             Revision::Desired
         }
         (_, Some(hold)) if is_not_running(facts) && !hold.applies_to_broken_pods() => {
@@ -203,12 +200,17 @@ fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
 
 /// Whether the volume was expanded under a running pod and the online resize has timed out. A pod
 /// created after the expansion has already remounted the volume, so replacing it would not help.
-fn needs_remount(observation: &Observation, pvc: &PvcFacts, pod: &PodFacts) -> bool {
-    let timeout = Duration::from_millis(limits::FILE_SYSTEM_RESIZE_MS);
-    pvc.resize_pending_since.is_some_and(|since| {
-        let waited = Duration::try_from(observation.wall.duration_since(since));
+fn needs_remount(observation: &Observation, facts: &NodeFacts) -> bool {
+    let since = facts.pvc.as_ref().and_then(|pvc| pvc.resize_pending_since);
+    since.zip(facts.active_pod()).is_some_and(|(since, pod)| {
+        let waited_ms = observation.wall.duration_since(since).as_millis();
         pod.container.running.is_some()
             && pod.created_at.is_some_and(|created_at| created_at < since)
-            && waited.is_ok_and(|waited| waited >= timeout)
+            && waited_ms >= i128::from(limits::FILE_SYSTEM_RESIZE_MS)
     })
+}
+
+/// Whether the node is full, and a remount gives it more space.
+pub(super) fn remount_makes_room(observation: &Observation, facts: &NodeFacts) -> bool {
+    facts.live().is_some_and(NodeReport::needs_larger_volume) && needs_remount(observation, facts)
 }

@@ -34,6 +34,7 @@
 //! (`plan/trials.rs`) and gives its verdicts, which step the state machine in `reconciler/trial.rs`.
 
 use super::availability::{Serving, is_not_running};
+use super::due::remount_makes_room;
 use super::space;
 use crate::health::connectivity::is_resyncing;
 use crate::health::writes;
@@ -54,8 +55,8 @@ pub(crate) enum Hold {
     },
     /// The trial of the current spec has failed. A reopened trial names its node.
     RolledBack(Option<String>),
-    /// The node is in a replica group, which waits until the cluster's own trial has passed.
-    ClusterFirst,
+    /// The trial has not begun, because this goes first.
+    Behind(&'static str),
     /// The current spec lowers a limit below what the node needs, so a trial would fail.
     TooLow(Problem),
     /// Writes wait for the update, which a trial on this broken replica would only hold up.
@@ -88,7 +89,7 @@ impl Hold {
                 },
                 node.as_deref().unwrap_or("POD")
             ),
-            Self::ClusterFirst => "the cluster's own nodes try the new spec first".to_owned(),
+            Self::Behind(other) => format!("{other} first"),
             Self::TooLow(limit) => limit.message.clone(),
             Self::WorkingPodFirst => "a working pod tries the new spec first".to_owned(),
         }
@@ -218,12 +219,18 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
     {
         return Some(hold);
     }
+    // The last healthy spec ends this outage too, and an untried one may be refused.
+    let mut needed = (observation.nodes.iter()).filter(|(name, _)| observation.view_needs(name));
+    if needed.any(|(_, facts)| remount_makes_room(observation, facts)) {
+        return Some(Hold::Behind("the full volumes are remounted"));
+    }
     let never_promoted = observation
         .node(name)
         .is_some_and(|facts| facts.never_promoted);
     let is_in_group = never_promoted && cluster.group_name_of(name) != GroupName::Own;
     let cluster_needs_trial = cluster.desired.trial.fallback().is_some();
-    (is_in_group && cluster_needs_trial).then_some(Hold::ClusterFirst)
+    (is_in_group && cluster_needs_trial)
+        .then_some(Hold::Behind("the cluster's own nodes try the new spec"))
 }
 
 /// An unhealthy node other than `name` that is under trial. One that does not run is preferred,
