@@ -381,3 +381,13 @@ fn a_full_primary_is_remounted_although_the_new_spec_is_refused() {
         assert_passes(nodes, &[OfflineExpansion], &events);
     }
 }
+
+#[test]
+fn volumes_move_beside_a_second_standby_that_an_invalid_spec_asked_for() {
+    let events = [
+        (Change(MistypedTimeZone), 0),
+        (Change(TwoStandbys), 0),
+        (Change(MistypedStorageClass), 0),
+    ];
+    assert_passes(3, &[], &events);
+}

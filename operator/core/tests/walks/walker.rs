@@ -224,8 +224,9 @@ impl Walker<'_> {
         if is_expiring {
             remove_toleration(sim);
         }
-        // A volume is replaced only if a node can be spared.
-        let needed = sim.spec().synchronous_standbys + 2;
+        // A volume is replaced only if a node can be spared. The operator has not read the corrected spec yet.
+        let standbys = sim.resource.spec.synchronous_standbys;
+        let needed = usize::try_from(standbys).expect("one or two") + 2;
         let has_class = sim.resource.spec.storage.storage_class_name.is_some();
         if (is_expiring || has_class) && sim.specified_nodes().len() < needed + 1 {
             let own = usize::try_from(sim.resource.spec.instances).expect("a few nodes");
