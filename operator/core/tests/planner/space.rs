@@ -30,7 +30,7 @@ const SHORTAGES: [(Change, &str); 3] = [
                 observation.report_of(2).memory_full,
             ) = (true, Some(GIB));
         },
-        "memory limit of db-2",
+        "the keys on db-2 fill their share of its memory limit",
     ),
 ];
 
