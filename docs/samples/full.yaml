@@ -143,6 +143,11 @@ spec:
   image: registry.example.org/standby-node:0.10.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
+  inheritedMetadata:
+    labels:
+      app.kubernetes.io/part-of: shop
+    annotations:
+      example.org/owner: payments
   podMetadata:
     labels:
       team: shop
@@ -165,9 +170,12 @@ spec:
     maxRequestSize: 1.5Mi
     maxTxnOps: 128
     # Users and roles; see docs/authentication.md. Default: every client has full access.
+    # users:
+    #   - {name: shop, readWrite: [/shop/], read: [/config/]}
+    #   - {name: kube, kubeApiserverPrefix: /registry}
     # auth:
     #   rootPasswordSecret: {name: db-root, key: password}
-    # What each user without the root role may store; see docs/shared-store.md. It needs auth. Default: no limit.
+    # What each user without the root role may store; see docs/shared-store.md. It needs users or auth. Default: no limit.
     # tenantQuota: 400Mi
   # For replica clusters in other Kubernetes clusters; see docs/sites.md. Default: no feed.
   # feed:

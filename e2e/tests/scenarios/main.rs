@@ -75,6 +75,7 @@ scenarios! {
     clients::connect: AllFailures.both_interfaces(),
     clients::ha_failover: AllFailures.etcd_only(),
     clients::hosted_api_server: AllFailures.etcd_only(),
+    clients::declared_users: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     clients::relay_sidecar: AllFailures.both_interfaces().timeout(clients::relay_sidecar::TIMEOUT).also_on_member_ports(),
 
     harness::zeo_checker: AllFailures.without_operator(),
@@ -98,6 +99,7 @@ scenarios! {
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_on_create: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
+    backup::rewind_time: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::restore_as_offered: Full.etcd_only().timeout(support::backups::TIMEOUT),
     backup::backup_etcd_snapshot: AllFailures.etcd_only(),
     migration::etcd_bootstrap: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),

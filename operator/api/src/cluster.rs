@@ -15,7 +15,7 @@ mod tls;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::etcd::{EtcdAuth, EtcdOptions, PasswordSecret};
+pub use self::etcd::{EtcdAuth, EtcdOptions, EtcdUser, PasswordSecret};
 pub use self::failover::{
     Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
 };
@@ -23,7 +23,7 @@ pub use self::network::{
     NetworkPolicyOptions, NetworkSource, Relay, RelayFallback, RelayMode, ServiceOptions,
     ServiceTemplate, ServiceType,
 };
-pub use self::pods::{Deletion, ImagePullPolicy, PodMetadata, Resources};
+pub use self::pods::{Deletion, ImagePullPolicy, Metadata, Resources};
 pub use self::spec::{StandbyCluster, StandbyClusterSpec, Storage};
 pub use self::tls::{Client, ClientCaSecret, ServerSecret, Tls};
 

@@ -42,6 +42,8 @@ pub const ANNOTATION_BOOTSTRAP: &str = "standby.dev/bootstrap";
 pub const ANNOTATION_STORAGE_CLASS: &str = "standby.dev/storage-class";
 /// Pod annotation: hash of the spec fields that affect the pod, used to detect outdated pods.
 pub const ANNOTATION_BUILT_FROM: &str = "standby.dev/built-from";
+/// Annotation: the keys that an object has from `spec.inheritedMetadata`, as JSON.
+pub const ANNOTATION_INHERITED: &str = "standby.dev/inherited";
 /// Pod annotation: the volume whose node affinity the pod carries.
 pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
 /// Pod and PVC annotation: the number of hosts that appeared able to run the node when the object
@@ -51,6 +53,8 @@ pub const ANNOTATION_ELIGIBLE_HOSTS: &str = "standby.dev/eligible-hosts";
 pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
+/// Annotation of the operator's Secret: the comma-separated users that may have a Secret.
+pub const ANNOTATION_USERS: &str = "standby.dev/users";
 /// CA Secret annotation: the administrator sets it to `true` to rotate the CA.
 pub const ANNOTATION_ROTATE_CA: &str = "standby.dev/rotate-ca";
 /// CA Secret annotation: since when every certificate has been consistent with this CA (RFC 3339).

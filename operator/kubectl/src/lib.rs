@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod addresses;
+mod archives;
 pub mod cli;
 pub mod client;
 mod cluster;
@@ -17,6 +18,7 @@ pub mod document;
 pub mod error;
 pub mod limits;
 pub mod output;
+mod progress;
 pub mod render;
 pub mod report;
 pub mod request;
@@ -46,6 +48,7 @@ use crate::output::Output;
 /// Runs a parsed command line, writing to standard output, and returns the exit code.
 pub async fn run(arguments: Arguments) -> u8 {
     let format = arguments.global.output;
+    progress::configure(&arguments);
     let mut output = Output::standard(format);
     match dispatch(arguments, &mut output).await {
         Ok(code) => code,

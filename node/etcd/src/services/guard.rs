@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use standby_interface::DeclaredUsers;
 use tokio::time::{Instant, sleep};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Extensions, Request};
@@ -78,6 +79,7 @@ pub struct Guard {
     tokens: Arc<Tokens>,
     passwords: Passwords,
     root_password_file: Option<PathBuf>,
+    declared_users: DeclaredUsers,
 }
 
 /// The rule for administrative calls. A method cannot be passed as a rule, because of its lifetime.
@@ -88,6 +90,11 @@ pub(super) fn root_role(access: Access<'_>) -> Result<(), AuthError> {
 /// The rule for calls that every user may make.
 pub(super) fn any_user(access: Access<'_>) -> Result<(), AuthError> {
     access.existing_user()
+}
+
+/// The rule for a compaction that is only acknowledged.
+pub(super) fn api_server(access: Access<'_>) -> Result<(), AuthError> {
+    access.api_server()
 }
 
 /// The user of a watch stream. The stream continues after its token expires, but not after the
@@ -128,6 +135,7 @@ impl Guard {
             tokens: Arc::new(options.tokens(cluster_id)),
             passwords: options.passwords(),
             root_password_file: options.root_password_file.clone(),
+            declared_users: options.declared_users.clone(),
         }
     }
 
@@ -137,6 +145,22 @@ impl Guard {
 
     pub(super) fn root_password_file(&self) -> Option<&Path> {
         self.root_password_file.as_deref()
+    }
+
+    pub(super) fn declared_users(&self) -> &DeclaredUsers {
+        &self.declared_users
+    }
+
+    /// Who `peer` is in the JSON gateway. In etcd a certificate names no user there, because any site
+    /// can make a browser that holds one send requests. A declared user has no other proof, so its
+    /// certificate counts unless a browser presents it.
+    pub(crate) fn in_gateway(&self, peer: &Peer, is_browser: bool) -> Peer {
+        let name = peer.common_name().filter(|_| !is_browser);
+        if name.is_some_and(|name| self.view.auth().get().is_declared(name)) {
+            peer.clone()
+        } else {
+            peer.anonymous()
+        }
     }
 
     /// The auth state; `None` while auth is off and may be.
@@ -166,7 +190,14 @@ impl Guard {
             return self.tokens.identify(store, token, unix_time()).map(Some);
         }
         let peer = who.extensions.get::<Peer>();
-        Ok(peer.and_then(Peer::common_name).map(Caller::named))
+        let name = peer.and_then(Peer::common_name);
+        // A removed user's certificate stays valid, and must not act as a later user of its name.
+        if peer.is_some_and(Peer::is_declared)
+            && name.is_some_and(|name| !store.has_declared_role(name))
+        {
+            return Err(AuthError::PermissionDenied);
+        }
+        Ok(name.map(Caller::named))
     }
 
     /// Applies `rule` to the request's user, and returns that user if auth is on.
@@ -176,6 +207,10 @@ impl Guard {
         rule: impl FnOnce(Access<'_>) -> Result<(), AuthError>,
     ) -> Result<Option<Caller>, AuthError> {
         let store = match self.enforced() {
+            // Without auth there are no permissions, and this certificate must not open all keys.
+            Ok(None) if who.extensions.get().is_some_and(Peer::is_declared) => {
+                return Err(AuthError::NotReady);
+            }
             Ok(None) => return Ok(None),
             _ if who.extensions.get::<HealthCheck>().is_some() => return Ok(None),
             Ok(Some(store)) => store,

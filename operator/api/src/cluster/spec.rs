@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance,
-    NetworkPolicyOptions, PodMetadata, Reads, Relay, Resources, ServiceOptions, Tls,
+    Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance, Metadata,
+    NetworkPolicyOptions, Reads, Relay, Resources, ServiceOptions, Tls,
 };
 use crate::backup::{Backup, Bootstrap};
 use crate::group::ReplicaGroup;
@@ -113,8 +113,14 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.quota) || !isQuantity(self.etcd.quota) || !isQuantity(self.storage.size) || quantity(self.etcd.quota).compareTo(quantity(self.storage.size)) < 0").field_path(".etcd.quota").message(Message::Expression(
         "'etcd.quota must be less than storage.size (' + self.storage.size + ')'".into()
     )),
-    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth))").field_path(".etcd").message(
+    validation = Rule::new("self.interface == 'Etcd' || !has(self.etcd) || !(has(self.etcd.quota) || has(self.etcd.quotaBackendBytes) || has(self.etcd.autoCompactionRetention) || has(self.etcd.autoCompactionRetentionMs) || has(self.etcd.autoCompactionRevisions) || has(self.etcd.maxRequestSize) || has(self.etcd.maxTxnOps) || has(self.etcd.auth) || has(self.etcd.users))").field_path(".etcd").message(
         "the fields of etcd need interface: Etcd"
+    ),
+    validation = Rule::new("!has(self.etcd) || !has(self.etcd.users) || self.etcd.users.size() == 0 || self.tls.client == 'Mutual'").field_path(".etcd.users").message(
+        "etcd.users needs tls.client: Mutual, because a certificate identifies each user"
+    ),
+    validation = Rule::new("!has(oldSelf.etcd) || !has(oldSelf.etcd.users) || oldSelf.etcd.users.size() == 0 || (has(self.etcd) && has(self.etcd.users))").field_path(".etcd.users").message(
+        "removing etcd.users would leave the users their access: set it to [] first"
     ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
         "zeo needs interface: Zeo"
@@ -241,10 +247,14 @@ pub struct StandbyClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8), inner(length(min = 1, max = 253)))]
     pub image_pull_secrets: Vec<String>,
-    /// Extra labels and annotations for the pods. Keys under standby.dev and app.kubernetes.io are
-    /// reserved.
+    /// Labels and annotations for every object of the cluster, including pods, PVCs and Secrets. A
+    /// change restarts no node. The operator's own keys are reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inherited_metadata: Option<Box<Metadata>>,
+    /// Labels and annotations for the pods, which override inheritedMetadata. A change replaces the
+    /// pods. The operator's own keys are reserved.
     #[serde(default)]
-    pub pod_metadata: PodMetadata,
+    pub pod_metadata: Metadata,
     /// An overlay for the pods, in the form {spec: POD SPEC}. Lists are merged as in a strategic
     /// merge patch, and the node's container is named node. The operator refuses unknown fields and
     /// those that it owns.
@@ -299,7 +309,8 @@ impl StandbyClusterSpec {
             image: None,
             image_pull_policy: None,
             image_pull_secrets: Vec::new(),
-            pod_metadata: PodMetadata::default(),
+            inherited_metadata: None,
+            pod_metadata: Metadata::default(),
             pod_template: None,
             etcd: EtcdOptions::default(),
             zeo: None,

@@ -192,6 +192,11 @@ impl<'a> Inputs<'a> {
         aspect.condition(self.previous?)
     }
 
+    fn had(self, aspect: Aspect, reason: BackupReason) -> bool {
+        self.previous
+            .is_some_and(|status| aspect.had(reason, status))
+    }
+
     /// Why a task's pod does not run, as far as Kubernetes says, in a sentence about that pod.
     fn why_not_running(self, task: Task) -> Option<String> {
         let name = task.pod_name(&self.cluster.name);
@@ -228,14 +233,17 @@ impl Pass<'_> {
         match self.inputs.pod(task) {
             None => self.create(task, wanted),
             Some(pod) if pod.host_down && !is_reporting => self.delete(task, "its host is down"),
-            Some(pod) if pod.finished => self.delete(task, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
-                self.delete(task, "the spec has changed");
-            }
-            Some(pod) if self.inputs.may_lack_identity(task, pod, &wanted) => {
-                self.delete(task, identity::WHY);
-            }
-            Some(_) => {}
+            Some(pod) => self.delete_if_obsolete(task, pod, &wanted),
+        }
+    }
+
+    fn delete_if_obsolete(&mut self, task: Task, pod: &TaskPod, wanted: &TaskObjects) {
+        if pod.finished {
+            self.delete(task, "it has terminated");
+        } else if pod.built_from.as_ref() != wanted.built_from() {
+            self.delete(task, "the spec has changed");
+        } else if self.inputs.may_lack_identity(task, pod, wanted) {
+            self.delete(task, "it may have missed its workload identity");
         }
     }
 
@@ -260,7 +268,6 @@ impl Pass<'_> {
     /// Sets the state of `aspect`, and returns whether its reason has changed.
     fn report(&mut self, aspect: Aspect, state: &State) -> bool {
         self.problems.set(aspect, state.clone());
-        let previous = self.inputs.previous_condition(aspect);
-        previous.is_none_or(|previous| previous.reason != state.reason.as_str())
+        !self.inputs.had(aspect, state.reason)
     }
 }

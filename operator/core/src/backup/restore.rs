@@ -11,7 +11,7 @@ use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
 use super::failure::{ARCHIVE_STORE, describe};
 use super::limits::RESTORE_RECOVERED_MINUTES;
-use super::{Inputs, Pass, State, identity};
+use super::{Inputs, Pass, State};
 use crate::model::{Exit, NodeFacts, Recorded, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::{Context, restore};
@@ -19,7 +19,7 @@ use crate::status::Aspect;
 use crate::status::fields::truncate;
 
 /// The schema's maximum length of a cluster ID.
-const ID_LENGTH_MAX: usize = 64;
+pub(super) const ID_LENGTH_MAX: usize = 64;
 
 impl<'a> Inputs<'a> {
     pub(super) fn context(self) -> Context<'a> {
@@ -114,14 +114,8 @@ impl Pass<'_> {
             None if node.pod.is_none() && inputs.observation.recorded == Recorded::Absent => {
                 self.create(Task::Restore, wanted);
             }
-            Some(pod) if pod.finished => self.delete(Task::Restore, "it has terminated"),
-            Some(pod) if pod.built_from.as_ref() != wanted.built_from() => {
-                self.delete(Task::Restore, "the spec has changed");
-            }
-            Some(pod) if inputs.may_lack_identity(Task::Restore, pod, &wanted) => {
-                self.delete(Task::Restore, identity::WHY);
-            }
-            None | Some(_) => {}
+            Some(pod) => self.delete_if_obsolete(Task::Restore, pod, &wanted),
+            None => {}
         }
     }
 
@@ -230,9 +224,10 @@ fn success(inputs: Inputs<'_>, exit: &Exit) -> State {
     State::holds(Reason::Restored, message)
 }
 
-fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+pub(super) fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     let backups = &inputs.cluster.backups;
-    if backups.restores_if_present && exit.reason == Reason::ArchiveAmbiguous.as_str() {
+    let reported = State::reported(&exit.reason, &exit.message);
+    if backups.restores_if_present && reported.reason == Reason::ArchiveAmbiguous {
         let fix = "backup.onCreate cannot choose: delete the cluster, and create it again with \
                    spec.bootstrap.restore.clusterId";
         return State::fails(Reason::ArchiveAmbiguous, format!("{fix}; {}", exit.message));
@@ -253,8 +248,8 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
         None => (backups.archive.as_ref()).map(|archive| (ARCHIVE_STORE, &archive.store)),
     };
     match store {
-        Some((path, store)) => describe(&exit.reason, &exit.message, path, store),
-        None => State::reported(&exit.reason, &exit.message),
+        Some((path, store)) => describe(&reported, path, store),
+        None => reported,
     }
 }
 

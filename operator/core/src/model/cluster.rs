@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use standby_api::profile::Profile;
-use standby_api::{Durability, FailoverMode, Interface, StandbyCluster};
+use standby_api::{Client, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::backup::BootstrapFacts;
 use super::balance::{BalanceFacts, RoleCount};
+use super::kubernetes::PodFacts;
 use super::relay::RelayFacts;
 use crate::resources::pod::eviction::tolerates_karpenter;
 use crate::resources::{meta, pod};
@@ -17,6 +19,7 @@ use crate::spec::groups::member_of;
 use crate::spec::policy::Policy;
 use crate::spec::requests::Requests;
 use crate::spec::sites::Sites;
+use crate::spec::users::Users;
 use crate::spec::validate::{TrialState, ValidatedCluster};
 
 /// The desired state of a cluster.
@@ -152,6 +155,10 @@ pub struct DesiredResources {
     pub interface: Interface,
     /// `spec.formatLevel`, or zero if that is unset.
     pub format_level: u32,
+    /// `spec.etcd.users`, if that is set.
+    pub users: Option<Arc<Users>>,
+    /// Some pods may ask their clients for no certificate.
+    pub lacks_mutual_tls: bool,
 }
 
 /// The limits that a pod spec sets.
@@ -177,6 +184,12 @@ impl Limits {
 }
 
 impl DesiredResources {
+    /// The users that nodes may apply. Without certificates, enabling auth would lock out every client.
+    pub(crate) fn users_to_apply(&self) -> Option<&Arc<Users>> {
+        let users = self.users.as_ref();
+        users.filter(|users| users.list.is_empty() || !self.lacks_mutual_tls)
+    }
+
     fn set_pod_specs(&mut self, cluster: &ValidatedCluster) {
         self.built_from = pod::built_from(cluster);
         let history = &cluster.history;
@@ -188,6 +201,8 @@ impl DesiredResources {
             && !self.tolerates_karpenter
             && !self.trial.is_rolled_back();
         self.limits = Limits::of(cluster);
+        let mut specs = cluster.specs_in_use();
+        self.lacks_mutual_tls = specs.any(|spec| spec.pod.tls.client != Client::Mutual);
         let earlier = history.last_healthy.iter().chain(&history.previous);
         self.earlier_limits = earlier
             .map(|spec| (pod::built_from(spec), Limits::of(spec)))
@@ -199,6 +214,13 @@ impl ClusterFacts {
     /// The properties of the cluster's interface.
     pub(crate) fn profile(&self) -> &'static Profile {
         self.desired.interface.profile()
+    }
+
+    /// Every node in the spec, whether or not it exists now.
+    pub(crate) fn specified_nodes(&self) -> impl Iterator<Item = &String> {
+        let groups = self.groups.iter().filter(|group| group.never_promoted);
+        let members = groups.flat_map(|group| &group.members);
+        self.wanted.iter().chain(members)
     }
 
     /// The group that the pod name `node` implies.
@@ -236,6 +258,11 @@ impl ClusterFacts {
                 .and_then(|name| cluster.find_group(name));
             group.desired.set_pod_specs(spec.unwrap_or(cluster));
         }
+    }
+
+    /// Whether `pod` has the current spec of `node`.
+    pub(crate) fn is_current(&self, node: &str, pod: &PodFacts) -> bool {
+        pod.built_from.as_ref() == Some(&self.desired_for(node).built_from)
     }
 
     /// What the pod and PVC of `node` should match.
@@ -318,6 +345,7 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         storage_class_exists: None,
         interface: cluster.interface,
         format_level: cluster.format_level,
+        users: cluster.users.clone(),
         ..DesiredResources::default()
     };
     desired.set_pod_specs(cluster);

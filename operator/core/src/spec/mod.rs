@@ -7,6 +7,7 @@ pub mod groups;
 pub mod interface;
 mod invalid;
 pub mod last_healthy;
+pub(crate) mod metadata;
 pub mod pod_settings;
 pub mod pod_template;
 pub mod policy;
@@ -18,6 +19,7 @@ pub mod scheduling;
 pub mod scrub;
 pub mod services;
 pub mod sites;
+pub mod users;
 pub mod validate;
 mod validated;
 

@@ -1,27 +1,16 @@
-//! `status.scrubs`, the condition `DataDamaged`, and the outcome of a requested scrub.
+//! `status.scrubs`, and the outcome of a requested scrub.
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::orders::short;
-use standby_api::reasons::ConditionReason;
 use standby_api::{OrderOutcome, ScrubStatus, names};
 
 use super::fields::{saturating_i64, truncate_text};
 use super::inputs::Inputs;
-use super::problem::{Aspect, Problem};
-use crate::model::{NodeFacts, Observation, ScrubReport};
-use crate::plan::{Delay, Outcome, RequestVerdict};
+use super::requests::stored_row;
+use crate::model::{NodeFacts, ScrubReport};
+use crate::plan::RequestVerdict;
 use crate::rules::damage;
-
-/// Every node in the spec, whether or not it exists now.
-fn wanted(observation: &Observation) -> impl Iterator<Item = &String> {
-    let cluster = &observation.cluster;
-    let groups = cluster.groups.iter().filter(|group| group.never_promoted);
-    cluster
-        .wanted
-        .iter()
-        .chain(groups.flat_map(|group| &group.members))
-}
 
 fn percent(scrub: &ScrubReport) -> Option<u64> {
     let pass = scrub.pass.as_ref()?;
@@ -29,7 +18,8 @@ fn percent(scrub: &ScrubReport) -> Option<u64> {
 }
 
 pub(super) fn rows(inputs: Inputs<'_>) -> Vec<ScrubStatus> {
-    let rows = wanted(inputs.observation).filter_map(|name| row(inputs, name));
+    let nodes = inputs.observation.cluster.specified_nodes();
+    let rows = nodes.filter_map(|name| row(inputs, name));
     rows.take(names::SCRUB_ROWS_MAX).collect()
 }
 
@@ -69,31 +59,13 @@ fn row(inputs: Inputs<'_>, name: &str) -> Option<ScrubStatus> {
     })
 }
 
-/// The problems of `DataDamaged`: copies that differ, that cannot be rebuilt, and that will be.
-pub(super) fn damage(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
-    let mut rebuilds = Vec::from_iter(inputs.plan.storage.rebuilds.iter().map(
-        |delay| match delay {
-            Delay::Blocked(why) => Aspect::Damage.problem(ConditionReason::RepairBlocked, why),
-            Delay::Waiting(why) => Aspect::Damage.problem(ConditionReason::Repairing, why),
-        },
-    ));
-    rebuilds.sort_by_key(|problem| problem.reason == ConditionReason::Repairing);
-    let mismatch = damage::hash_mismatch(inputs.observation);
-    let mismatch = mismatch.map(|why| Aspect::Damage.problem(ConditionReason::HashMismatch, why));
-    mismatch.into_iter().chain(rebuilds)
-}
-
 /// The state of the requested scrub, until it has an outcome. It fails if it found damage, even if
 /// the node has been rebuilt by then, or if a node could not be verified.
 pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<RequestVerdict> {
     let observation = inputs.observation;
     let name = short(names::ANNOTATION_SCRUB);
     let value = observation.cluster.requests.scrub.as_ref()?;
-    let mut orders = inputs
-        .previous
-        .into_iter()
-        .flat_map(|status| &status.orders);
-    let accepted = match orders.find(|row| row.order == name && row.value == *value) {
+    let accepted = match stored_row(inputs.previous, name, value) {
         Some(row) if row.outcome != OrderOutcome::Accepted => return None,
         row => row.map(|row| &row.time),
     };
@@ -107,7 +79,7 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
     let mut nodes = 0;
     let mut remaining = 0;
     let mut pending = Vec::new();
-    for node in wanted(observation) {
+    for node in observation.cluster.specified_nodes() {
         nodes += 1;
         let facts = observation
             .any_node(node)
@@ -130,19 +102,22 @@ pub(super) fn verdict(inputs: Inputs<'_>, rows: &[ScrubStatus]) -> Option<Reques
         }
     }
     let (outcome, reason) = if observation.cluster.hibernated {
-        (Outcome::Refused, "the cluster is hibernated".to_owned())
+        (
+            OrderOutcome::Refused,
+            "the cluster is hibernated".to_owned(),
+        )
     } else if !pending.is_empty() {
         let done = 100 - remaining.div_ceil(nodes);
         let pending = pending.join(", ");
         problems.insert(0, format!("{done} % verified, waiting for {pending}"));
-        (Outcome::Accepted, problems.join("; "))
+        (OrderOutcome::Accepted, problems.join("; "))
     } else if problems.is_empty() {
         (
-            Outcome::Done,
+            OrderOutcome::Done,
             format!("{nodes} of {nodes} copies are intact"),
         )
     } else {
-        (Outcome::Refused, problems.join("; "))
+        (OrderOutcome::Refused, problems.join("; "))
     };
     Some(RequestVerdict {
         name: name.to_owned(),

@@ -1,10 +1,11 @@
 //! Describes a node that is out of space, with a remedy that the spec does not have yet.
 
-use standby_api::reasons::{ConditionReason as Reason, Phase};
+use standby_api::reasons::Phase;
 
 use super::inputs::Inputs;
 use super::problem::State;
-use crate::health::{connectivity, writes};
+use crate::health::connectivity;
+use crate::health::writes::{self, Obstacle};
 use crate::model::{NodeReport, Observation, PvcFacts};
 use crate::plan::RolloutStep;
 use crate::rules::rollout::{self, space};
@@ -12,17 +13,15 @@ use crate::rules::rollout::{self, space};
 /// What would give a full node more space.
 pub(super) enum Remedy {
     /// The spec grants no more, so the user must change it or delete data.
-    EditSpec(&'static str),
+    EditSpec(String),
     /// The spec grants more, and this is what remains to be done.
     Pending(String),
 }
 
 impl Remedy {
     pub(super) fn text(&self) -> &str {
-        match self {
-            Self::EditSpec(text) => text,
-            Self::Pending(text) => text,
-        }
+        let (Self::EditSpec(text) | Self::Pending(text)) = self;
+        text
     }
 }
 
@@ -37,29 +36,11 @@ pub(super) fn witness(inputs: Inputs<'_>) -> Option<&NodeReport> {
 /// The state of the writes if the primary rejects them for lack of space.
 pub(super) fn of_primary(inputs: Inputs<'_>) -> Option<State> {
     let primary = witness(inputs)?;
-    let name = &primary.node.name;
-    let (reason, problem) = if primary.disk_full {
-        let state = if primary.storage.inodes_low {
-            "is out of inodes"
-        } else {
-            "is full"
-        };
-        (Reason::DiskFull, format!("the disk of {name} {state}"))
-    } else if let Some(limit) = primary.memory_full {
-        let mib = limit >> 20;
-        let problem =
-            format!("the keys on {name} fill their share of its memory limit of {mib} MiB");
-        (Reason::MemoryFull, problem)
-    } else if primary.quota_reached {
-        let problem = format!("the database on {name} has reached its quota");
-        (Reason::QuotaReached, problem)
-    } else {
-        return None;
-    };
+    let shortage = primary.shortage()?;
     let remedy = remedy(inputs, primary).map(|remedy| format!("; {}", remedy.text()));
     let remedy = remedy.unwrap_or_default();
-    let message = format!("writes are refused: {problem}{remedy}");
-    Some(State::fails(reason, message))
+    let message = format!("writes are refused: {}{remedy}", shortage.message);
+    Some(State::fails(shortage.reason, message))
 }
 
 /// The remedy for the node of `report`, if it is full.
@@ -95,7 +76,7 @@ pub(super) fn remedy(inputs: Inputs<'_>, report: &NodeReport) -> Option<Remedy> 
     } else {
         profile.quota_advice?
     };
-    Some(Remedy::EditSpec(advice))
+    Some(Remedy::EditSpec(advice.to_owned()))
 }
 
 /// What the update that gives `name` more space is waiting for.
@@ -103,7 +84,7 @@ fn pending_update(inputs: Inputs<'_>, name: &str) -> String {
     let due = rollout::due(inputs.observation, name);
     let kept = due.filter(|due| due.role_only && due.pod.cordoned);
     let why = match (kept, &inputs.plan.rollout) {
-        (Some(due), _) => format!("{}, and its pod stays until it is evicted", due.why()),
+        (Some(due), _) => due.why_kept(),
         (None, RolloutStep::Waiting { why, .. }) => why.clone(),
         _ => return "an update is about to make room".to_owned(),
     };
@@ -120,7 +101,7 @@ fn is_too_small(observation: &Observation, name: &str, pvc: &PvcFacts) -> bool {
 fn volume_replacement(observation: &Observation, full: &str) -> String {
     let is_due = |name: &&str| {
         let report = observation.live_by_name(name);
-        let pvc = observation.node(name).and_then(|facts| facts.pvc.as_ref());
+        let pvc = observation.pvc(name);
         report.is_some_and(NodeReport::needs_larger_volume)
             && pvc.is_some_and(|pvc| is_too_small(observation, name, pvc))
     };
@@ -134,7 +115,9 @@ fn volume_replacement(observation: &Observation, full: &str) -> String {
     if let Some(name) = observation.cluster.wanted.iter().find(is_awaited) {
         return format!("{problem}: {name} must first run and catch up");
     }
-    if observation.cluster.wanted.len() < 3 {
+    // A full node cannot become the standby, so the others would never work without a new one.
+    let lacks_standby = writes::obstacle(observation) == Some(Obstacle::NoStandby);
+    if observation.cluster.wanted.len() < 3 || lacks_standby {
         return format!("{problem}: add a node");
     }
     let order = rollout::in_replacement_order(observation, is_due);

@@ -6,7 +6,7 @@ use standby_api::names::ANNOTATION_FENCE;
 use standby_api::reasons::EventReason;
 use standby_core::Position;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::{Action, NodeFacts, Recorded, TaskPod};
+use standby_operator_core::model::{Action, ArchivedRange, NodeFacts, Recorded, TaskPod};
 use standby_operator_core::resources::backup::Task;
 
 use super::restore::{new_cluster_with, succeed};
@@ -253,6 +253,16 @@ fn field_changes_nothing_in_a_running_cluster_and_removing_it_stops_a_restore() 
     world.edit(json!({"backup": {"store": store(), "onCreate": "Empty"}}));
     world.pass();
     assert!(!world.has_pod(Task::Restore));
+}
+
+#[test]
+fn the_status_lists_as_many_ranges_of_predecessors_as_its_schema_allows() {
+    let mut world = World::archiving(false);
+    let range = |number| (format!("id-{number}"), ArchivedRange::default());
+    world.catalog().predecessors = (0..32).map(range).collect();
+    world.pass();
+    let listed = &world.status.backup.as_ref().unwrap().predecessors;
+    assert_eq!((listed.len(), &*listed[0].cluster_id), (20, "id-0"));
 }
 
 #[test]

@@ -30,7 +30,7 @@ const SHORTAGES: [(Change, &str); 3] = [
                 observation.report_of(2).memory_full,
             ) = (true, Some(GIB));
         },
-        "memory limit of db-2",
+        "the keys on db-2 fill their share of its memory limit",
     ),
 ];
 
@@ -249,7 +249,7 @@ fn a_volume_without_a_successor_is_reported_and_checked_again() {
         };
         assert_eq!(has_action(&plan, checks), is_checked, "{plan}");
         assert!(
-            plan.storage.warnings[0].1.contains("no provisioner"),
+            plan.problems[0].message.contains("no provisioner"),
             "{plan}"
         );
     }

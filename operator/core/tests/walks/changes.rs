@@ -12,7 +12,7 @@ pub const BROKEN: &str = "broken";
 pub const REFUSED: &str = "refused";
 /// This Secret does not exist until the administrator creates it.
 pub const MISSING_SECRET: &str = "missing";
-/// No bucket, Secret, storage class or time zone has this name.
+/// No bucket, Secret, `ConfigMap`, storage class or time zone has this name.
 pub const MISTYPED: &str = "mistyped";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,10 +53,16 @@ pub enum Change {
     /// The Secret with the key of the backups.
     MistypedBackupKey,
     MistypedStorageClass,
+    /// The Secret with the credentials for the backups' store.
+    MistypedCredentials,
+    /// A volume of the pod template.
+    MistypedConfigMap,
+    /// Adds a user, and removes any other.
+    Users,
 }
 
 impl Change {
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 33] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -87,6 +93,9 @@ impl Change {
         MistypedBucket,
         MistypedBackupKey,
         MistypedStorageClass,
+        MistypedCredentials,
+        MistypedConfigMap,
+        Users,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -99,6 +108,9 @@ impl Change {
             MissingSecret => json!({"tls": {"clientCASecret": {"name": MISSING_SECRET}}}),
             NoTolerations => json!({"placement": {"tolerations": null}}),
             HigherTenantQuota => json!({"etcd": {"tenantQuota": "16Mi"}}),
+            Users => {
+                json!({"etcd": {"users": [{"name": "kube", "kubeApiserverPrefix": "/registry"}]}})
+            }
             MoreMemory => json!({"resources": {"limits": {"memory": "768Mi"}}}),
             TooLittleMemory => json!({"resources": {"limits": {"memory": "128Mi"}}}),
             HigherQuota => json!({"etcd": {"quota": "900Mi"}}),
@@ -138,6 +150,10 @@ impl Change {
                 "backup": {"store": {"url": "s3://backups/db", "credentialsSecret": {"name": "s3"}}},
                 "deletionProtection": true,
                 "formatLevel": 2,
+                "inheritedMetadata": {
+                    "labels": {"app.kubernetes.io/part-of": "shop"},
+                    "annotations": {"example.org/owner": "shop"},
+                },
                 "maintenance": {"wave": 1},
                 "networkPolicy": {"egress": true},
                 "relay": {"fallback": "Direct", "resources": {"requests": {"cpu": "250m"}}},
@@ -146,7 +162,10 @@ impl Change {
                 "storage": {"deletionPolicy": "Delete"},
                 "tls": {"extraNames": ["db.example.org"]},
             }),
-            Invalid => json!({"podTemplate": {"spec": {"unknownField": true}}}),
+            Invalid => json!({
+                "inheritedMetadata": {"labels": {"team": "not a label"}},
+                "podTemplate": {"spec": {"unknownField": true}},
+            }),
             MistypedTimeZone => json!({"maintenance": {"windows": [
                 {"schedule": "0 3 * * 6", "durationMinutes": 60, "timeZone": MISTYPED},
             ]}}),
@@ -160,6 +179,14 @@ impl Change {
                 "encryptionSecret": {"name": MISTYPED},
             }}}),
             MistypedStorageClass => json!({"storage": {"storageClassName": MISTYPED}}),
+            MistypedCredentials => json!({"backup": {"store": {
+                "url": "s3://backups/db",
+                "credentialsSecret": {"name": MISTYPED},
+            }}}),
+            MistypedConfigMap => json!({"podTemplate": {"spec": {
+                "volumes": [{"name": "own", "configMap": {"name": MISTYPED}}],
+                "containers": [{"name": "node", "volumeMounts": [{"name": "own", "mountPath": "/own"}]}],
+            }}}),
         })
     }
 }

@@ -292,6 +292,19 @@ fn a_cluster_with_a_mistyped_bucket_is_not_called_healthy() {
 }
 
 #[test]
+fn a_cluster_with_a_mistyped_config_map_or_credentials_secret_is_not_called_healthy() {
+    for change in [MistypedConfigMap, MistypedCredentials] {
+        assert_passes(3, &[], &[(Change(change), 0)]);
+    }
+}
+
+#[test]
+fn a_cluster_that_prefers_a_removed_node_is_not_called_healthy() {
+    let events = [(Change(FailoverPolicy), 0), (Change(ScaleDown), 0)];
+    assert_passes(3, &[], &events);
+}
+
+#[test]
 fn a_standby_is_rolled_back_with_a_primary_that_is_full_by_its_spec() {
     let events = [
         (Change(TooLowQuota), 1),
@@ -299,4 +312,82 @@ fn a_standby_is_rolled_back_with_a_primary_that_is_full_by_its_spec() {
         (Change(TooLittleMemory), 0),
     ];
     assert_passes(2, &[], &events);
+}
+
+#[test]
+fn a_new_primary_whose_followers_are_all_full_gets_a_standby() {
+    let events = [(Fault(AllDisksFull), 0), (Fault(AllHostsCordoned), 0)];
+    assert_passes(2, &[Unexpandable], &events);
+}
+
+#[test]
+fn an_update_does_not_hand_the_standby_role_to_a_node_at_its_quota() {
+    let events = [(Change(TooLowQuota), 0), (Fault(FollowerHostsExpire), 0)];
+    assert_passes(3, &[LocalVolumes, Toleration], &events);
+}
+
+#[test]
+fn an_update_does_not_hand_the_standby_role_to_a_full_disk() {
+    let events = [
+        (Fault(AllHostsCordoned), 0),
+        (Change(RefusedPod), 0),
+        (Fault(AllDisksFull), 0),
+    ];
+    assert_passes(3, &[LocalVolumes, Unexpandable], &events);
+}
+
+#[test]
+fn a_single_node_that_is_full_with_an_abandoned_spec_gets_the_last_healthy_one() {
+    let events = [
+        (Change(PodSettings), 17),
+        (Change(TooLowQuota), 1),
+        (Fault(Drain(Primary)), 10),
+        (Change(MistypedConfigMap), 0),
+    ];
+    assert_passes(1, &[], &events);
+}
+
+#[test]
+fn a_node_that_has_just_returned_is_not_replaced_for_blocking_an_update() {
+    let events = [
+        (Fault(ExceededQuota), 0),
+        (Change(MistypedTimeZone), 0),
+        (Fault(DiskFull(Primary)), 0),
+        (Change(MissingSecret), 0),
+        (Fault(HostDown(Standby)), 0),
+        (Fault(OperatorRestart), 0),
+    ];
+    assert_passes(3, &[OfflineExpansion], &events);
+}
+
+#[test]
+fn full_disks_are_remounted_although_the_new_spec_lacks_a_config_map() {
+    let events = [
+        (Fault(AllDisksFull), 1),
+        (Event::FollowStatus, 0),
+        (Change(MistypedConfigMap), 0),
+    ];
+    assert_passes(2, &[OfflineExpansion], &events);
+}
+
+#[test]
+fn a_full_primary_is_remounted_although_the_new_spec_is_refused() {
+    let events = [
+        (Change(LargerVolumes), 0),
+        (Fault(DiskFull(Primary)), 0),
+        (Change(RefusedPod), 0),
+    ];
+    for nodes in [2, 3] {
+        assert_passes(nodes, &[OfflineExpansion], &events);
+    }
+}
+
+#[test]
+fn volumes_move_beside_a_second_standby_that_an_invalid_spec_asked_for() {
+    let events = [
+        (Change(MistypedTimeZone), 0),
+        (Change(TwoStandbys), 0),
+        (Change(MistypedStorageClass), 0),
+    ];
+    assert_passes(3, &[], &events);
 }

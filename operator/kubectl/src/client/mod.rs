@@ -5,6 +5,7 @@ pub mod apply;
 pub mod connect;
 pub mod forward;
 mod kubeconfig;
+mod ownership;
 mod proxy;
 pub mod report;
 pub mod watch;
@@ -19,7 +20,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
 use kube::{Client, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -32,6 +33,7 @@ use crate::cluster::full_name;
 use crate::document::OperatorDocument;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
+use crate::progress::ProgressLine;
 use crate::request::PodIdentity;
 
 /// The field manager of every patch.
@@ -112,6 +114,7 @@ pub(crate) async fn with_timeout<T>(
     call: impl Future<Output = kube::Result<T>>,
 ) -> Result<T> {
     let what = api_call.describe();
+    let _progress = ProgressLine::start(format!("waiting for the API server: {what}"));
     let call = call.map_err(|error| api_call.explain(error));
     match tokio::time::timeout(ms(limit_ms), call).await {
         Ok(done) => done,
@@ -246,8 +249,20 @@ impl ApiClient {
         Ok(found)
     }
 
-    /// Applies a merge patch. Returns `None` on a conflict.
+    /// Applies a merge patch, and leaves its fields to the user's manifest. Returns `None` on a conflict.
     pub async fn patch(
+        &self,
+        cluster: &StandbyCluster,
+        patch: &Value,
+    ) -> Result<Option<StandbyCluster>> {
+        let written = self.merge(cluster, patch).await?;
+        if let Some(written) = &written {
+            self.disown(written).await;
+        }
+        Ok(written)
+    }
+
+    async fn merge(
         &self,
         cluster: &StandbyCluster,
         patch: &Value,
@@ -288,6 +303,29 @@ impl ApiClient {
         };
         let api_call = ApiCall::new("create", CLUSTERS, Some(&namespace));
         with_timeout(limits::API_CALL_MS, api_call, write).await
+    }
+
+    /// Deletes a cluster, unless it is gone or another has its name. With `version`, it also stays if it
+    /// has changed since.
+    pub(crate) async fn delete(
+        &self,
+        cluster: &StandbyCluster,
+        version: Option<String>,
+    ) -> Result<()> {
+        let namespace = cluster.namespace().unwrap_or_default();
+        let parameters = DeleteParams::background().preconditions(Preconditions {
+            uid: cluster.uid(),
+            resource_version: version,
+        });
+        let api = self.clusters(&namespace);
+        let delete = async {
+            match api.delete(&cluster.name_any(), &parameters).await {
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
+                deleted => deleted.map(drop),
+            }
+        };
+        let api_call = ApiCall::new("delete", CLUSTERS, Some(&namespace));
+        with_timeout(limits::API_CALL_MS, api_call, delete).await
     }
 
     /// The user name, as authenticated by the API server.

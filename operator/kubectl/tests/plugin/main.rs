@@ -1,5 +1,6 @@
 //! Plugin tests: output against snapshots, and API calls against an in-memory API server.
 
+mod archives;
 mod backups;
 mod connect;
 mod cutover;
@@ -9,7 +10,9 @@ mod fixtures;
 mod kubeconfig;
 mod operator;
 mod output;
+mod ownership;
 mod report;
+mod restore;
 mod rewind;
 mod scrubs;
 mod selftest;

@@ -4,7 +4,7 @@
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::ResourceExt;
-use kube::api::{Api, PartialObjectMeta, Patch, PatchParams};
+use kube::api::{Api, PartialObjectMeta};
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
@@ -12,10 +12,10 @@ use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::objects::{Object, ignore_gone};
+use super::objects::{Object, merge};
 use crate::context::Context;
 use crate::controller::observe::Orphan;
-use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, call_api};
 use crate::k8s::find::Find as _;
 
 /// Adopts a pod or the view.
@@ -56,6 +56,21 @@ pub(super) async fn secrets(
     if !are_orphans {
         return Ok(());
     }
+    let mut all = leaf_names(cluster, pods);
+    if !cluster.retains() {
+        all.extend(authority_names(cluster));
+    }
+    for name in all {
+        let found = read(context, cluster, &name).await?;
+        if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
+            own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The Secrets of the cluster's certificates, with the operator's last.
+pub(super) fn leaf_names(cluster: &ValidatedCluster, pods: &[String]) -> Vec<String> {
     let mut all: Vec<String> = pods.iter().map(|pod| secret::node_name(pod)).collect();
     let sites = cluster.sites.listed();
     all.extend(
@@ -63,6 +78,8 @@ pub(super) async fn secrets(
             .iter()
             .map(|site| site_secret_name(&cluster.name, &site.name)),
     );
+    let users = cluster.user_names();
+    all.extend(users.map(|user| secret::user_name(&cluster.name, user)));
     if cluster.backups.archive.is_some() {
         all.push(secret::archiver_name(&cluster.name));
         all.push(site_secret_name(&cluster.name, backup::SITE));
@@ -74,16 +91,7 @@ pub(super) async fn secrets(
         secret::client_name(&cluster.name),
         secret::operator_name(&cluster.name),
     ]);
-    if !cluster.retains() {
-        all.extend(authority_names(cluster));
-    }
-    for name in all {
-        let found = read(context, cluster, &name).await?;
-        if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
-            own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
-        }
-    }
-    Ok(())
+    all
 }
 
 /// Removes the cluster from the owners of its CAs, so that they outlive it.
@@ -111,7 +119,7 @@ pub(super) async fn retain_authorities(
 }
 
 /// The Secrets of the feed CA and of the cluster's CA.
-fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
+pub(super) fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
     [secret::feed_authority_name, secret::authority_name].map(|name| name(&cluster.name))
 }
 
@@ -143,22 +151,14 @@ async fn own<K: Object>(
     patch::<K>(context, cluster, "adopt", name, metadata).await
 }
 
-async fn patch<K: Object>(
+pub(super) async fn patch<K: Object>(
     context: &Context,
     cluster: &ValidatedCluster,
     verb: &str,
     name: &str,
     metadata: Value,
 ) -> Result<(), ApiError> {
-    let patch = Patch::Merge(json!({"metadata": metadata}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
-    let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let kind = K::kind(&());
-    let call = api.patch_metadata(name, &params, &patch);
-    ignore_gone(call_api(BACKGROUND, format!("{verb} {kind} {name}"), call).await)
+    merge::<K>(context, cluster, verb, name, json!({"metadata": metadata})).await
 }
 
 #[cfg(test)]

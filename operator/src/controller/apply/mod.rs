@@ -10,6 +10,7 @@ pub mod endpoints;
 pub mod feed;
 pub mod finalizers;
 pub mod groups;
+mod inherit;
 pub mod objects;
 pub mod pki;
 pub(super) mod pods;
@@ -17,7 +18,7 @@ pub mod routes;
 pub mod services;
 pub mod status;
 pub mod storage;
-pub mod user_secrets;
+pub mod user_objects;
 pub mod view;
 
 #[cfg(test)]

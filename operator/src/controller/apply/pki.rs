@@ -5,20 +5,23 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
+use kube::ResourceExt as _;
 use kube::api::Api;
+use serde_json::json;
+use standby_api::names;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
     Authority, Issued, PkiError, Renewal, Subject, extra_names, write_times,
 };
-use standby_operator_core::resources::{backup, ca_rotation, secret};
+use standby_operator_core::resources::{backup, ca_rotation, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::info;
 
 pub use super::authority::Revocation;
 use super::authority::{self, Ca, create, get, is_left_over};
-use super::objects::apply_over;
-use super::{StepError, adopt, pods};
+use super::objects::{apply_over, delete_own};
+use super::{StepError, adopt, inherit, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
 use crate::k8s::find::Find as _;
@@ -125,11 +128,12 @@ pub async fn ensure(
 }
 
 /// Ensures all of the cluster's certificates, and advances a CA rotation once all of them reflect
-/// its previous step. Fails if no CA is available.
+/// its previous step. `has_users` says that the store has the declared users. Fails if no CA is available.
 pub async fn ensure_all(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
+    has_users: bool,
 ) -> Result<ApplyOutcome, StepError> {
     let (authority, stored) = authority::load(context, cluster, Ca::Cluster).await?;
     let feed_revoked = authority::revoke_feed(context, cluster).await;
@@ -137,6 +141,8 @@ pub async fn ensure_all(
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     outcome.check(feed_revoked);
+    outcome.check(track_users(context, cluster).await);
+    user_leaves(context, cluster, &authority, has_users, &mut outcome).await;
     let mut all_current = !outcome.issued_any && outcome.failed.is_none();
     if let Some(stored) = &stored {
         if let Some(written_at) = outcome.written_at
@@ -167,12 +173,7 @@ pub async fn renew(
     cluster: &ValidatedCluster,
     pods: &[String],
 ) -> Result<ApplyOutcome, StepError> {
-    let exists = async |name: String| {
-        let found = get(context, &cluster.namespace, &name).await?;
-        Ok::<_, StepError>(
-            found.is_some_and(|found| !is_left_over(&found, &cluster.name, &cluster.uid)),
-        )
-    };
+    let exists = async |name: String| exists(context, cluster, &name).await;
     for name in [
         secret::authority_name(&cluster.name),
         secret::client_name(&cluster.name),
@@ -196,6 +197,7 @@ pub async fn renew(
         None
     };
     let mut outcome = leaves(context, cluster, &authority, feed.as_ref(), &with_secret).await;
+    user_leaves(context, cluster, &authority, false, &mut outcome).await;
     for site in cluster.sites.listed() {
         if let Some(feed) = &feed
             && exists(site_secret_name(&cluster.name, &site.name)).await?
@@ -306,6 +308,63 @@ async fn node_leaf(
     ensure_secret(context, cluster, &secret::node_name(pod), renewal, issue).await
 }
 
+/// Deletes the Secrets of removed users, and records the current users before they get theirs. The
+/// operator may not list Secrets, so only that record tells a new leader which exist.
+async fn track_users(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
+    if cluster.users.is_none() {
+        return Ok(());
+    }
+    let name = secret::operator_name(&cluster.name);
+    let found = get(context, &cluster.namespace, &name).await?;
+    let Some(own) = found.filter(|found| meta::is_own(cluster, &found.metadata)) else {
+        return Ok(());
+    };
+    let recorded = own.annotations().get(names::ANNOTATION_USERS);
+    let recorded = Vec::from_iter(recorded.iter().flat_map(|all| all.split_terminator(',')));
+    let current = Vec::from_iter(cluster.user_names());
+    if recorded == current {
+        return Ok(());
+    }
+    for user in recorded.iter().filter(|user| !current.contains(user)) {
+        delete_own::<Secret>(context, cluster, &secret::user_name(&cluster.name, user)).await?;
+    }
+    let annotations = json!({names::ANNOTATION_USERS: current.join(",")});
+    let metadata = json!({"uid": own.uid(), "annotations": annotations});
+    Ok(adopt::patch::<Secret>(context, cluster, "annotate", &name, metadata).await?)
+}
+
+/// Renews the declared users' certificates, and with `may_create` also issues their first.
+async fn user_leaves(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    authority: &Authority,
+    may_create: bool,
+    outcome: &mut ApplyOutcome,
+) {
+    for user in cluster.user_names() {
+        let name = secret::user_name(&cluster.name, user);
+        if !may_create && outcome.check(exists(context, cluster, &name).await) != Some(true) {
+            continue;
+        }
+        let build = |issued: &Issued| secret::user(cluster, user, issued);
+        let subject = Subject::User(user);
+        let own = leaf(context, cluster, authority, &name, &subject, build).await;
+        if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, own) {
+            outcome.record(&secret, issued);
+        }
+    }
+}
+
+/// Whether there is a Secret `name` that is not an earlier cluster's.
+async fn exists(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<bool, StepError> {
+    let found = get(context, &cluster.namespace, name).await?;
+    Ok(found.is_some_and(|found| !is_left_over(&found, &cluster.name, &cluster.uid)))
+}
+
 async fn site_leaf(
     context: &Context,
     cluster: &ValidatedCluster,
@@ -357,10 +416,10 @@ async fn ensure_secret(
     info!(secret = name, %why, "issuing a certificate");
     let secret = issue(now)?;
     if !belongs_to_earlier {
-        let applied = apply_over(context, cluster, secret, existing.as_ref(), BACKGROUND);
-        return Ok((applied.await?, true));
+        let write = |secret| apply_over(context, cluster, secret, existing.as_ref(), BACKGROUND);
+        return Ok((inherit::write(cluster, &secret, write).await?, true));
     }
-    let secret = create(context, &secret).await;
+    let secret = create(context, &inherit::added(cluster, &secret)).await;
     let secret = secret.map_err(|error| {
         if error.is_conflict() {
             let secret = name.to_owned();

@@ -34,10 +34,13 @@
 //! (`plan/trials.rs`) and gives its verdicts, which step the state machine in `reconciler/trial.rs`.
 
 use super::availability::{Serving, is_not_running};
-use super::space::{self, LowLimit};
+use super::due::remount_makes_room;
+use super::space;
 use crate::health::connectivity::is_resyncing;
 use crate::health::writes;
-use crate::model::{ClusterFacts, DesiredResources, GroupName, NodeFacts, NodeReport, Observation};
+use crate::model::{
+    ClusterFacts, DesiredResources, GroupName, NodeFacts, NodeReport, Observation, Problem,
+};
 
 /// Why a pod does not get the current spec yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,10 +55,10 @@ pub(crate) enum Hold {
     },
     /// The trial of the current spec has failed. A reopened trial names its node.
     RolledBack(Option<String>),
-    /// The node is in a replica group, which waits until the cluster's own trial has passed.
-    ClusterFirst,
+    /// The trial has not begun, because this goes first.
+    Behind(&'static str),
     /// The current spec lowers a limit below what the node needs, so a trial would fail.
-    TooLow(LowLimit),
+    TooLow(Problem),
     /// Writes wait for the update, which a trial on this broken replica would only hold up.
     WorkingPodFirst,
 }
@@ -86,7 +89,7 @@ impl Hold {
                 },
                 node.as_deref().unwrap_or("POD")
             ),
-            Self::ClusterFirst => "the cluster's own nodes try the new spec first".to_owned(),
+            Self::Behind(other) => format!("{other} first"),
             Self::TooLow(limit) => limit.message.clone(),
             Self::WorkingPodFirst => "a working pod tries the new spec first".to_owned(),
         }
@@ -106,9 +109,8 @@ impl Hold {
 
 /// Whether the node has a pod of the current spec.
 pub(crate) fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
-    let current = Some(&observation.cluster.desired_for(name).built_from);
     let pod = facts.pod.as_ref();
-    pod.is_some_and(|pod| pod.built_from.as_ref() == current)
+    pod.is_some_and(|pod| observation.cluster.is_current(name, pod))
 }
 
 /// Checks that a node works, and would take writes as the primary.
@@ -123,7 +125,8 @@ fn check_healthy(observation: &Observation, name: &str, facts: &NodeFacts) -> Re
     }
     let serving = Serving::of(observation).ok_or("the primary is not in its role")?;
     serving.check_stable(name)?;
-    report.and_then(NodeReport::shortage).map_or(Ok(()), Err)
+    let shortage = report.and_then(NodeReport::shortage);
+    shortage.map_or(Ok(()), |shortage| Err(shortage.message))
 }
 
 /// The nodes that are healthy with the current spec. In a reopened trial, only its node counts.
@@ -171,7 +174,7 @@ pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &Node
 }
 
 /// The limit of the current spec that stops the rolling update, if one does.
-pub(crate) fn low_limit(observation: &Observation) -> Option<LowLimit> {
+pub(crate) fn low_limit(observation: &Observation) -> Option<Problem> {
     observation.all_nodes().find_map(|(name, facts)| {
         if !has_current_spec(observation, name, facts) {
             return space::too_low_for(observation, name);
@@ -179,10 +182,7 @@ pub(crate) fn low_limit(observation: &Observation) -> Option<LowLimit> {
         let report = facts.live().filter(|report| !report.disk_full)?;
         let shortage = report.shortage()?;
         let stops_update = !facts.never_promoted && is_under_trial(observation, name, facts);
-        stops_update.then(|| match report.memory_full {
-            Some(_) => LowLimit::memory(&shortage),
-            None => LowLimit::quota(&shortage),
-        })
+        stops_update.then(|| space::low_limit(shortage.reason, &shortage.message))
     })
 }
 
@@ -219,12 +219,18 @@ pub(crate) fn hold(observation: &Observation, name: &str) -> Option<Hold> {
     {
         return Some(hold);
     }
+    // The last healthy spec ends this outage too, and an untried one may be refused.
+    let mut needed = (observation.nodes.iter()).filter(|(name, _)| observation.view_needs(name));
+    if needed.any(|(_, facts)| remount_makes_room(observation, facts)) {
+        return Some(Hold::Behind("the full volumes are remounted"));
+    }
     let never_promoted = observation
         .node(name)
         .is_some_and(|facts| facts.never_promoted);
     let is_in_group = never_promoted && cluster.group_name_of(name) != GroupName::Own;
     let cluster_needs_trial = cluster.desired.trial.fallback().is_some();
-    (is_in_group && cluster_needs_trial).then_some(Hold::ClusterFirst)
+    (is_in_group && cluster_needs_trial)
+        .then_some(Hold::Behind("the cluster's own nodes try the new spec"))
 }
 
 /// An unhealthy node other than `name` that is under trial. One that does not run is preferred,
