@@ -7,13 +7,12 @@ pub mod meters;
 mod scrub;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use prometheus::{PullingGauge, Registry, Result};
+use prometheus::{Registry, Result};
 use standby_interface::RoleInfo;
 use tokio::sync::watch;
 
-use self::gauges::NodeMetrics;
+use self::feed::FeedMetrics;
 use self::log_lines::DroppedLogLines;
 use crate::replication::Shared;
 
@@ -25,37 +24,23 @@ pub fn start(
 ) -> Result<()> {
     tokio::spawn(count_primary_changes(Arc::clone(shared), role.clone()));
     tokio::spawn(standby_interface::tls::expiry::log_periodically());
-    register(registry, shared, role.clone())
+    register(registry, shared, role)
 }
 
 pub(crate) fn register(
     registry: &Registry,
     shared: &Arc<Shared>,
-    role: watch::Receiver<RoleInfo>,
+    role: &watch::Receiver<RoleInfo>,
 ) -> Result<()> {
-    registry.register(Box::new(NodeMetrics::new(
-        Arc::clone(shared),
-        role.clone(),
-    )?))?;
+    gauges::register_role(registry, role)?;
+    gauges::register_shared(registry, shared)?;
+    registry.register(Box::new(FeedMetrics::new(Arc::clone(shared))?))?;
     shared.meters.register(registry)?;
     scrub::register(registry, &shared.scrub)?;
     standby_interface::request_log::register(registry)?;
     standby_interface::tls::expiry::register_metrics(registry)?;
     standby_interface::Limit::register_metrics(registry)?;
     registry.register(Box::new(DroppedLogLines::new()?))?;
-    registry.register(Box::new(PullingGauge::new(
-        "etcd_server_has_leader",
-        "1 while a live primary is known.",
-        Box::new(move || f64::from(role.borrow().primary_alive)),
-    )?))?;
-    let shared = Arc::clone(shared);
-    #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-    let disk_size = move || shared.disk.total_bytes.load(Ordering::Relaxed) as f64;
-    registry.register(Box::new(PullingGauge::new(
-        "standby_node_disk_size_bytes",
-        "Size of the volume.",
-        Box::new(disk_size),
-    )?))?;
     #[cfg(target_os = "linux")]
     registry.register(Box::new(
         prometheus::process_collector::ProcessCollector::for_self(),

@@ -10,7 +10,6 @@ use prometheus::{Gauge, IntGauge, IntGaugeVec, Opts};
 use crate::replication::Shared;
 
 /// Samples the feed's state at scrape time.
-#[derive(Clone, Debug)]
 pub(super) struct FeedMetrics {
     shared: Arc<Shared>,
     lag_seconds: Gauge,
@@ -53,12 +52,14 @@ impl FeedMetrics {
             &self.shared.feed.all_received_bytes,
         ]
     }
+}
 
-    pub(super) fn desc(&self) -> impl Iterator<Item = &Desc> {
-        self.parts().into_iter().flat_map(Collector::desc)
+impl Collector for FeedMetrics {
+    fn desc(&self) -> Vec<&Desc> {
+        self.parts().into_iter().flat_map(Collector::desc).collect()
     }
 
-    pub(super) fn collect(&self) -> Vec<MetricFamily> {
+    fn collect(&self) -> Vec<MetricFamily> {
         let to_i64 = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         let feed = &self.shared.feed;
         let current = feed.subscription.lock().clone();

@@ -17,7 +17,7 @@ fn registry() -> (Registry, watch::Receiver<RoleInfo>) {
     };
     let role = watch::Sender::new(unassigned).subscribe();
     let registry = Registry::new();
-    let registered = crate::metrics::register(&registry, &shared, role.clone());
+    let registered = crate::metrics::register(&registry, &shared, &role);
     registered.expect("the registry is empty");
     (registry, role)
 }
