@@ -3,7 +3,7 @@
 //! Each method keeps its own counters, so a call looks up no labels and allocates nothing.
 
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -14,6 +14,7 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
     exponential_buckets,
 };
+use prost_reflect::DescriptorPool;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
@@ -26,58 +27,24 @@ const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
 
-/// The measured methods, the most frequent first. A fixed list keeps clients from creating series.
-const METHODS: &[(&str, &str)] = &[
-    ("/etcdserverpb.KV/Range", UNARY),
-    ("/etcdserverpb.KV/Put", UNARY),
-    ("/etcdserverpb.KV/Txn", UNARY),
-    ("/etcdserverpb.KV/DeleteRange", UNARY),
-    ("/etcdserverpb.KV/RangeStream", SERVER_STREAM),
-    ("/etcdserverpb.KV/Compact", UNARY),
-    ("/etcdserverpb.Watch/Watch", BIDI_STREAM),
-    ("/etcdserverpb.Lease/LeaseGrant", UNARY),
-    ("/etcdserverpb.Lease/LeaseRevoke", UNARY),
-    ("/etcdserverpb.Lease/LeaseKeepAlive", BIDI_STREAM),
-    ("/etcdserverpb.Lease/LeaseTimeToLive", UNARY),
-    ("/etcdserverpb.Lease/LeaseLeases", UNARY),
-    ("/etcdserverpb.Cluster/MemberAdd", UNARY),
-    ("/etcdserverpb.Cluster/MemberRemove", UNARY),
-    ("/etcdserverpb.Cluster/MemberUpdate", UNARY),
-    ("/etcdserverpb.Cluster/MemberList", UNARY),
-    ("/etcdserverpb.Cluster/MemberPromote", UNARY),
-    ("/etcdserverpb.Maintenance/Alarm", UNARY),
-    ("/etcdserverpb.Maintenance/Status", UNARY),
-    ("/etcdserverpb.Maintenance/Defragment", UNARY),
-    ("/etcdserverpb.Maintenance/Hash", UNARY),
-    ("/etcdserverpb.Maintenance/HashKV", UNARY),
-    ("/etcdserverpb.Maintenance/Snapshot", SERVER_STREAM),
-    ("/etcdserverpb.Maintenance/MoveLeader", UNARY),
-    ("/etcdserverpb.Maintenance/Downgrade", UNARY),
-    ("/v3lockpb.Lock/Lock", UNARY),
-    ("/v3lockpb.Lock/Unlock", UNARY),
-    ("/v3electionpb.Election/Campaign", UNARY),
-    ("/v3electionpb.Election/Proclaim", UNARY),
-    ("/v3electionpb.Election/Leader", UNARY),
-    ("/v3electionpb.Election/Observe", SERVER_STREAM),
-    ("/v3electionpb.Election/Resign", UNARY),
-    ("/etcdserverpb.Auth/Authenticate", UNARY),
-    ("/etcdserverpb.Auth/AuthEnable", UNARY),
-    ("/etcdserverpb.Auth/AuthDisable", UNARY),
-    ("/etcdserverpb.Auth/AuthStatus", UNARY),
-    ("/etcdserverpb.Auth/UserAdd", UNARY),
-    ("/etcdserverpb.Auth/UserGet", UNARY),
-    ("/etcdserverpb.Auth/UserList", UNARY),
-    ("/etcdserverpb.Auth/UserDelete", UNARY),
-    ("/etcdserverpb.Auth/UserChangePassword", UNARY),
-    ("/etcdserverpb.Auth/UserGrantRole", UNARY),
-    ("/etcdserverpb.Auth/UserRevokeRole", UNARY),
-    ("/etcdserverpb.Auth/RoleAdd", UNARY),
-    ("/etcdserverpb.Auth/RoleGet", UNARY),
-    ("/etcdserverpb.Auth/RoleList", UNARY),
-    ("/etcdserverpb.Auth/RoleDelete", UNARY),
-    ("/etcdserverpb.Auth/RoleGrantPermission", UNARY),
-    ("/etcdserverpb.Auth/RoleRevokePermission", UNARY),
-];
+/// The path and the type of each measured method, those of `KV` first. A fixed list keeps clients from
+/// creating series.
+static METHODS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
+    let pool = DescriptorPool::decode(crate::pb::DESCRIPTORS);
+    let pool = pool.expect("the build writes valid descriptors");
+    let mut methods = Vec::new();
+    for service in pool.services() {
+        for method in service.methods() {
+            let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
+                (true, _) => BIDI_STREAM,
+                (false, true) => SERVER_STREAM,
+                (false, false) => UNARY,
+            };
+            methods.push((format!("/{}/{}", service.full_name(), method.name()), kind));
+        }
+    }
+    methods
+});
 
 /// One method's series.
 struct Method {
@@ -134,7 +101,7 @@ impl<S> Measured<S> {
         registry.register(Box::new(started.clone()))?;
         registry.register(Box::new(handled.clone()))?;
         registry.register(Box::new(durations.clone()))?;
-        let methods = METHODS.iter().map(|&(path, kind)| {
+        let methods = METHODS.iter().map(|&(ref path, kind)| {
             let names = path[1..].split_once('/');
             let (service, method) = names.expect("each path names a service and a method");
             Arc::new(Method {

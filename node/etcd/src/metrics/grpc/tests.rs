@@ -126,8 +126,7 @@ fn every_method_of_the_served_services_is_listed_with_its_type() {
             _ => {}
         }
     }
-    let listed = METHODS.iter().map(|&(path, kind)| (path.to_owned(), kind));
-    assert_eq!(declared, listed.collect());
+    assert_eq!(declared, METHODS.iter().cloned().collect());
 }
 
 #[tokio::test]
