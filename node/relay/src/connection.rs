@@ -5,6 +5,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
+use std::mem::DropGuard;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
@@ -69,22 +70,6 @@ async fn identify(client: &TcpStream, slot: &Slot) -> bool {
     peeked.is_some()
 }
 
-/// Counts a connection as held for as long as this exists.
-struct Held<'a>(&'a State);
-
-impl<'a> Held<'a> {
-    fn new(state: &'a State) -> Self {
-        state.count(|metrics| metrics.held += 1);
-        Self(state)
-    }
-}
-
-impl Drop for Held<'_> {
-    fn drop(&mut self) {
-        self.0.count(|metrics| metrics.held -= 1);
-    }
-}
-
 async fn relay(state: &State, client: &TcpStream, route: Route) {
     // Boxed, so that a relayed connection does not keep the memory for holding.
     let Some(upstream) = Box::pin(hold(state, client, route)).await else {
@@ -118,7 +103,8 @@ async fn relay(state: &State, client: &TcpStream, route: Route) {
 }
 
 async fn hold(state: &State, client: &TcpStream, route: Route) -> Option<Upstream> {
-    let _held = Held::new(state);
+    state.count(|metrics| metrics.held += 1);
+    let _held = DropGuard::new(state, |state| state.count(|metrics| metrics.held -= 1));
     pipe::configure(client).ok()?;
     let mut failure = None;
     let began = Instant::now();

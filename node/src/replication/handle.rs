@@ -1,5 +1,6 @@
 //! The node's implementation of [`Replication`].
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::TryFutureExt as _;
 use standby_core::forward::origin;
-use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
+use standby_core::{ClusterId, Index, Micros, NodeId, Position, View};
 use standby_interface::{
     MemberInfo, Replication, ReplicationError, ReplicationFuture, Role, RoleInfo, StatusInfo,
     rate_limited,
@@ -48,61 +49,6 @@ pub struct NodeReplication<O> {
     pub log: LogReader,
 }
 
-/// Counts a command as in flight until dropped, which also covers cancellation.
-struct Waiting<'a> {
-    shared: &'a Shared,
-    bytes: usize,
-}
-
-impl<'a> Waiting<'a> {
-    fn enter(shared: &'a Shared, bytes: usize) -> Result<Self, ReplicationError> {
-        let count = shared.clients.waiting.fetch_add(1, Ordering::Relaxed);
-        let total = shared
-            .clients
-            .waiting_bytes
-            .fetch_add(bytes, Ordering::Relaxed);
-        let entered = Self { shared, bytes };
-        if count >= PROPOSALS_IN_FLIGHT_MAX || total >= PROPOSALS_IN_FLIGHT_BYTES {
-            return Err(ReplicationError::Overloaded);
-        }
-        Ok(entered)
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.shared.clients.waiting.fetch_sub(1, Ordering::Relaxed);
-        self.shared
-            .clients
-            .waiting_bytes
-            .fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-/// A switchover request, reported to the operator until dropped.
-struct SwitchoverRequest<'a> {
-    shared: &'a Shared,
-    request: (Epoch, String),
-}
-
-impl<'a> SwitchoverRequest<'a> {
-    fn make(shared: &'a Shared, epoch: Epoch, name: String) -> Self {
-        let request = (epoch, name);
-        *shared.clients.wants_switchover.lock() = Some(request.clone());
-        Self { shared, request }
-    }
-}
-
-impl Drop for SwitchoverRequest<'_> {
-    fn drop(&mut self) {
-        let mut current = self.shared.clients.wants_switchover.lock();
-        // A later request may have replaced this one.
-        if current.as_ref() == Some(&self.request) {
-            *current = None;
-        }
-    }
-}
-
 impl<O: Send + 'static> NodeReplication<O> {
     async fn answer<T>(
         reply: oneshot::Receiver<Result<T, ReplicationError>>,
@@ -134,7 +80,21 @@ impl<O: Send + 'static> NodeReplication<O> {
             if !frees_space {
                 check_disk_space(&self.shared, None)?;
             }
-            let _waiting = Waiting::enter(&self.shared, entry_bytes)?;
+            let clients = &self.shared.clients;
+            let count = clients.waiting.fetch_add(1, Ordering::Relaxed);
+            let total = clients
+                .waiting_bytes
+                .fetch_add(entry_bytes, Ordering::Relaxed);
+            // A guard, because the caller may cancel the command.
+            let _waiting = DropGuard::new(clients, move |clients| {
+                clients.waiting.fetch_sub(1, Ordering::Relaxed);
+                clients
+                    .waiting_bytes
+                    .fetch_sub(entry_bytes, Ordering::Relaxed);
+            });
+            if count >= PROPOSALS_IN_FLIGHT_MAX || total >= PROPOSALS_IN_FLIGHT_BYTES {
+                return Err(ReplicationError::Overloaded);
+            }
             let (reply, answer) = oneshot::channel();
             if queue(reply) {
                 self.send(Command::Proposed)?;
@@ -193,7 +153,12 @@ impl<O: Send + 'static> NodeReplication<O> {
             per & name,
             tracing::info!(to = name, "a client requested a switchover")
         );
-        let request = SwitchoverRequest::make(&self.shared, view.epoch, name.clone());
+        let wanted = &self.shared.clients.wants_switchover;
+        *wanted.lock() = Some((view.epoch, name.clone()));
+        let request = DropGuard::new((view.epoch, name.clone()), |request| {
+            // A later request may have replaced this one.
+            wanted.lock().take_if(|current| *current == request);
+        });
         self.send(Command::Notification(Notification::ReportNow))?;
         let mut role = self.role.clone();
         let moved = role.wait_for(|info| {

@@ -4,6 +4,7 @@
 //! node's [`Budget`], and everything else a [`Pool`]. The pools are separate, because a connection
 //! may hold a part of one while it waits for another.
 
+use std::mem::DropGuard;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -116,22 +117,6 @@ pub(crate) struct Pool {
     waiters: Arc<AtomicUsize>,
 }
 
-/// Counts as a waiter of a [`Pool`] until this is dropped.
-struct Waiter(Arc<AtomicUsize>);
-
-impl Waiter {
-    fn new(waiters: &Arc<AtomicUsize>) -> Self {
-        waiters.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::clone(waiters))
-    }
-}
-
-impl Drop for Waiter {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 /// A part of a [`Pool`], returned on drop.
 #[derive(Debug, Default)]
 pub(crate) struct Share(Option<OwnedSemaphorePermit>);
@@ -169,7 +154,10 @@ impl Pool {
 
     /// Waits for `bytes`, in order of arrival. A request for more than the pool has takes all of it.
     pub(crate) fn take(&self, bytes: usize) -> impl Future<Output = Share> + use<> {
-        let waiter = Waiter::new(&self.waiters);
+        self.waiters.fetch_add(1, Ordering::Relaxed);
+        let waiter = DropGuard::new(Arc::clone(&self.waiters), |waiters| {
+            waiters.fetch_sub(1, Ordering::Relaxed);
+        });
         let free = Arc::clone(&self.free);
         let cost = units(bytes).min(self.units);
         async move {

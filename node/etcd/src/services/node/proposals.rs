@@ -1,6 +1,7 @@
 //! Proposes commands and waits for read barriers, and maps their failures to errors for clients.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::mem::DropGuard;
+use std::sync::atomic::Ordering;
 
 use standby_interface::{Replication, ReplicationError, Role};
 use tonic::Status;
@@ -11,28 +12,21 @@ use crate::error::EtcdError;
 use crate::services::validate;
 use crate::state::Outcome;
 
-/// Disk space that is counted in `total` until this is dropped.
-struct Reserved<'a> {
-    total: &'a AtomicU64,
-    bytes: u64,
-}
-
-impl Drop for Reserved<'_> {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
 impl<R: Replication<Outcome>> Node<R> {
-    /// Reserves the disk space for the command's deletions, if it has any.
-    fn reserve_tombstones(&self, command: &Command) -> Result<Option<Reserved<'_>>, EtcdError> {
+    /// Reserves the disk space for the command's deletions, if it has any, until the result is dropped.
+    fn reserve_tombstones(
+        &self,
+        command: &Command,
+    ) -> Result<Option<impl Sized + use<'_, R>>, EtcdError> {
         let view = self.view();
         let Some(tombstones) = view.tombstones(command, || view.free_disk_bytes()) else {
             return Ok(None);
         };
         let (total, bytes) = (&self.shared.tombstones_bytes, tombstones.bytes);
         let other_bytes = total.fetch_add(bytes, Ordering::Relaxed);
-        let reserved = Reserved { total, bytes };
+        let reserved = DropGuard::new(total, move |total| {
+            total.fetch_sub(bytes, Ordering::Relaxed);
+        });
         if !tombstones.fit_beside(other_bytes) {
             return Err(EtcdError::NoSpaceToDelete);
         }
