@@ -26,7 +26,6 @@ use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 
 /// The services of the client port.
-#[derive(Clone)]
 pub struct GrpcServices<K, L, M, C> {
     /// etcdserverpb.KV
     pub kv: K,

@@ -18,14 +18,6 @@ pub struct ClusterService<R> {
     node: Node<R>,
 }
 
-impl<R> Clone for ClusterService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-        }
-    }
-}
-
 impl<R: Replication<Outcome>> ClusterService<R> {
     /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {

@@ -38,14 +38,6 @@ pub struct LeaseService<R> {
     node: Node<R>,
 }
 
-impl<R> Clone for LeaseService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-        }
-    }
-}
-
 /// A random lease ID. Clients expect it to be positive.
 fn random_id() -> i64 {
     rand::random_range(1..=i64::MAX)

@@ -31,19 +31,11 @@ use crate::pb::etcdserverpb::{
 use crate::state::{Export, Outcome, ReadView};
 
 /// etcdserverpb.Maintenance
+#[derive(Clone)]
 pub struct MaintenanceService<R> {
     node: Node<R>,
     /// Limits the calls that read the whole state. Each takes a thread and pins the state's files.
     full_reads: Arc<Semaphore>,
-}
-
-impl<R> Clone for MaintenanceService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-            full_reads: Arc::clone(&self.full_reads),
-        }
-    }
 }
 
 impl<R: Replication<Outcome>> MaintenanceService<R> {
