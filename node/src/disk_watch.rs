@@ -61,17 +61,11 @@ pub fn check_size(data_dir: &Path) -> anyhow::Result<()> {
 /// Whether `error` was caused by a full disk.
 #[must_use]
 pub fn is_disk_full(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
+    std::iter::successors(Some(error), |&error| error.source()).any(|error| {
         let system = error.downcast_ref::<io::Error>();
-        let full = system.is_some_and(|error| error.kind() == io::ErrorKind::StorageFull);
-        let log = error.downcast_ref::<LogError>();
-        if full || matches!(log, Some(LogError::NoSpace { .. })) {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
+        system.is_some_and(|error| error.kind() == io::ErrorKind::StorageFull)
+            || matches!(error.downcast_ref(), Some(LogError::NoSpace { .. }))
+    })
 }
 
 /// Polls the disk on a dedicated thread, so that a hung disk blocks nothing else. Notifies the

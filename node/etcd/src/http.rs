@@ -1,7 +1,6 @@
 //! The etcd-compatible HTTP endpoints on the client port: health, version, metrics and variables.
 //! The checks themselves are in [`crate::health`].
 
-use std::fmt::Write as _;
 use std::sync::Arc;
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
@@ -83,14 +82,10 @@ impl HttpApi {
 
     /// Handles one request.
     pub async fn handle<B>(&self, request: &Request<B>) -> Response<Body> {
-        let path = request.uri().path().to_owned();
-        let query = Query::of(request.uri().query());
+        let path = request.uri().path();
+        let query = Query(request.uri().query().unwrap_or_default());
         let get = request.method() == Method::GET
             || (request.method() == Method::HEAD && path == "/metrics");
-        self.route(&path, get, &query).await
-    }
-
-    async fn route(&self, path: &str, get: bool, query: &Query) -> Response<Body> {
         let Some(root) = root_of(path) else {
             return not_found();
         };
@@ -112,7 +107,7 @@ impl HttpApi {
         }
     }
 
-    async fn health(&self, query: &Query) -> Response<Body> {
+    async fn health(&self, query: Query<'_>) -> Response<Body> {
         let reason = self.unhealthy_reason(query).await;
         let healthy = reason.is_empty();
         let text =
@@ -126,7 +121,7 @@ impl HttpApi {
     }
 
     /// Why the node is unhealthy; empty if it is healthy.
-    async fn unhealthy_reason(&self, query: &Query) -> String {
+    async fn unhealthy_reason(&self, query: Query<'_>) -> String {
         let alarms = self.health.alarms();
         if let Some(alarm) = alarms
             .into_iter()
@@ -150,7 +145,7 @@ impl HttpApi {
     }
 
     /// Runs all `checks` if `rest` is empty, or else the one that it names.
-    async fn checks(&self, checks: &[Check], rest: &str, query: &Query) -> Response<Body> {
+    async fn checks(&self, checks: &[Check], rest: &str, query: Query<'_>) -> Response<Body> {
         let chosen: Vec<Check> = match rest.strip_prefix('/') {
             None => checks
                 .iter()
@@ -169,16 +164,13 @@ impl HttpApi {
         let mut report = String::new();
         let mut failed = false;
         for check in chosen {
-            match self.health.check(check).await {
-                Ok(()) => write(&mut report, format_args!("[+]{} ok\n", check.name())),
-                Err(reason) => {
-                    failed = true;
-                    write(
-                        &mut report,
-                        format_args!("[-]{} failed: {reason}\n", check.name()),
-                    );
-                }
-            }
+            let outcome = self.health.check(check).await;
+            failed |= outcome.is_err();
+            let line = match outcome {
+                Ok(()) => format!("[+]{} ok\n", check.name()),
+                Err(reason) => format!("[-]{} failed: {reason}\n", check.name()),
+            };
+            report.push_str(&line);
         }
         if failed {
             return plain(StatusCode::SERVICE_UNAVAILABLE, report + "\n");
@@ -227,12 +219,6 @@ fn variables() -> Response<Body> {
     )
 }
 
-fn write(report: &mut String, line: std::fmt::Arguments<'_>) {
-    report
-        .write_fmt(line)
-        .expect("writing to a String cannot fail");
-}
-
 fn version() -> Response<Body> {
     let text = format!(
         r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
@@ -267,28 +253,21 @@ fn build_response(
 }
 
 /// A URL's query parameters. The values used here are plain words, so they are not unescaped.
-struct Query(Vec<(String, String)>);
+#[derive(Clone, Copy)]
+struct Query<'a>(&'a str);
 
-impl Query {
-    fn of(query: Option<&str>) -> Self {
-        let pairs = query
-            .unwrap_or_default()
-            .split('&')
-            .filter(|pair| !pair.is_empty());
-        let pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-        Self(
-            pairs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
-        )
+impl<'a> Query<'a> {
+    fn pairs(self) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let pairs = self.0.split('&');
+        pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
     }
 
-    fn contains(&self, name: &str) -> bool {
-        self.0.iter().any(|pair| pair.0 == name)
+    fn contains(self, name: &str) -> bool {
+        self.pairs().any(|pair| pair.0 == name)
     }
 
-    fn has(&self, name: &str, value: &str) -> bool {
-        self.0.iter().any(|pair| pair.0 == name && pair.1 == value)
+    fn has(self, name: &str, value: &str) -> bool {
+        self.pairs().any(|pair| pair == (name, value))
     }
 }
 

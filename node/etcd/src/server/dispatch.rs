@@ -76,30 +76,20 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C
         http: HttpApi,
         proxy: SwitchoverProxy,
     ) -> Self {
-        let GrpcServices {
-            kv,
-            watch,
-            lease,
-            maintenance,
-            cluster,
-            auth,
-            concurrency,
-            diagnosis,
-            limits,
-        } = services;
         let servers = Servers {
-            kv: KvServer::new(kv)
-                .max_decoding_message_size(limits.message_bytes())
+            kv: KvServer::new(services.kv)
+                .max_decoding_message_size(services.limits.message_bytes())
                 .max_encoding_message_size(usize::MAX),
-            watch,
-            lease: LeaseServer::new(lease).max_encoding_message_size(usize::MAX),
-            maintenance: MaintenanceServer::new(maintenance).max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(cluster)
+            watch: services.watch,
+            lease: LeaseServer::new(services.lease).max_encoding_message_size(usize::MAX),
+            maintenance: MaintenanceServer::new(services.maintenance)
+                .max_encoding_message_size(usize::MAX),
+            cluster: ClusterServer::new(services.cluster)
                 .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX),
-            auth,
-            concurrency,
-            diagnosis,
-            limits,
+            auth: services.auth,
+            concurrency: services.concurrency,
+            diagnosis: services.diagnosis,
+            limits: services.limits,
             health,
             http: Arc::new(http),
             proxy,
@@ -147,14 +137,12 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Bod
 impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C, H> {
     fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
-        let servers = self;
         let path = request.uri().path();
         let service = path
             .get(1..)
             .and_then(|path| path.split_once('/'))
             .map(|(name, _)| name);
-        let charge =
-            |request: &Request<Body>| servers.limits.account(request.extensions()).request();
+        let charge = |request: &Request<Body>| self.limits.account(request.extensions()).request();
         let streamed = |request: Request<Body>| {
             let memory = charge(&request);
             request.map(|body| read_ahead(body, memory))
@@ -167,27 +155,27 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C,
             Some("etcdserverpb.KV") => {
                 let is_txn = path.ends_with("/Txn");
                 let memory = charge(&request);
-                let request = request.map(|body| servers.limits.apply(body, memory, is_txn));
-                servers.kv.clone().call(request)
+                let request = request.map(|body| self.limits.apply(body, memory, is_txn));
+                self.kv.clone().call(request)
             }
-            Some("etcdserverpb.Watch") => (servers.watch.0)(streamed(request)),
+            Some("etcdserverpb.Watch") => (self.watch.0)(streamed(request)),
             Some("etcdserverpb.Lease") if path.ends_with("/LeaseKeepAlive") => {
-                servers.lease.clone().call(streamed(request))
+                self.lease.clone().call(streamed(request))
             }
-            Some("etcdserverpb.Lease") => servers.lease.clone().call(single(request)),
-            Some("etcdserverpb.Maintenance") => servers.maintenance.clone().call(single(request)),
-            Some("etcdserverpb.Cluster") => servers.cluster.clone().call(single(request)),
-            Some("v3lockpb.Lock") => (servers.concurrency.lock)(single(request)),
-            Some("v3electionpb.Election") => (servers.concurrency.election)(single(request)),
-            Some("grpc.health.v1.Health") => servers.health.clone().call(single(request)),
-            Some("etcdserverpb.Auth") => (servers.auth.0)(single(request)),
-            Some("standby") => (servers.diagnosis.0)(request),
+            Some("etcdserverpb.Lease") => self.lease.clone().call(single(request)),
+            Some("etcdserverpb.Maintenance") => self.maintenance.clone().call(single(request)),
+            Some("etcdserverpb.Cluster") => self.cluster.clone().call(single(request)),
+            Some("v3lockpb.Lock") => (self.concurrency.lock)(single(request)),
+            Some("v3electionpb.Election") => (self.concurrency.election)(single(request)),
+            Some("grpc.health.v1.Health") => self.health.clone().call(single(request)),
+            Some("etcdserverpb.Auth") => (self.auth.0)(single(request)),
+            Some("standby") => (self.diagnosis.0)(request),
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })
             }
             _ => {
-                let http = Arc::clone(&servers.http);
+                let http = Arc::clone(&self.http);
                 let request = request.map(drop);
                 Box::pin(async move { Ok(http.handle(&request).await) })
             }
