@@ -7,6 +7,8 @@ mod serve;
 mod transfer;
 
 use std::ffi::OsString;
+use std::fmt::Display;
+use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand as _};
@@ -75,10 +77,24 @@ pub fn run(limit_allocator: LimitAllocator) -> ExitCode {
         Command::Serve(config) => serve::run(&config, limit_allocator),
         Command::Transfer(command) => command.run(),
         Command::Backup(command) => command.run(),
-        Command::Repair(options) => options.run(limit_allocator),
-        Command::Relay(flags) => flags.run(),
-        Command::Selftest(command) => command.run(),
+        Command::Repair(options) => exit_code(options.run(limit_allocator).map(print)),
+        Command::Relay(flags) => exit_code(flags.run()),
+        Command::Selftest(command) => exit_code(command.run()),
     }
+}
+
+/// Prints a command's outcome. The exit code still tells it if the output is closed.
+fn print(outcome: impl Display) {
+    let _ = writeln!(io::stdout(), "{outcome}");
+}
+
+/// Prints a command's error, if it has one.
+fn exit_code(result: anyhow::Result<()>) -> ExitCode {
+    let Err(error) = result else {
+        return ExitCode::SUCCESS;
+    };
+    let _ = writeln!(io::stderr(), "error: {error:#}");
+    ExitCode::FAILURE
 }
 
 #[cfg(test)]

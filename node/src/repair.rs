@@ -8,9 +8,8 @@
 mod plan;
 mod state;
 
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, ValueEnum as _};
@@ -74,26 +73,11 @@ pub(crate) struct RepairOptions {
 }
 
 impl RepairOptions {
-    /// Runs the salvage and reports its outcome. `limit_allocator` gets the memory limit, if there is one.
-    pub fn run(&self, limit_allocator: impl FnOnce(u64) -> io::Result<()>) -> ExitCode {
-        // The exit code still reports the outcome if the output is closed.
-        match self.salvage(limit_allocator) {
-            Ok(report) => {
-                let _ = writeln!(io::stdout(), "{}", report.join("\n"));
-                ExitCode::SUCCESS
-            }
-            Err(error) => {
-                let _ = writeln!(io::stderr(), "error: {error:#}");
-                ExitCode::FAILURE
-            }
-        }
-    }
-
-    /// Returns the lines of the report.
-    fn salvage(
+    /// Runs the salvage, and returns its report. `limit_allocator` gets the memory limit, if there is one.
+    pub fn run(
         &self,
         limit_allocator: impl FnOnce(u64) -> io::Result<()>,
-    ) -> anyhow::Result<Vec<String>> {
+    ) -> anyhow::Result<String> {
         let memory_limit = self.memory_limit.or_else(cgroup_memory_limit);
         memory_limit.map_or(Ok(()), limit_allocator)?;
         let settings = Settings::new(self.zeo_blob_dir.clone(), memory_limit);
@@ -128,7 +112,7 @@ impl RepairOptions {
             }
             report.push(DAMAGE_REMAINS.to_owned());
         }
-        Ok(report)
+        Ok(report.join("\n"))
     }
 
     /// Fails if the plan loses something that the flags do not accept, and names the flags to add.

@@ -6,7 +6,6 @@ mod scratch_node;
 
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::process::ExitCode;
 
 use anyhow::{Context as _, Result, bail};
 use rustix::process::Signal;
@@ -34,17 +33,12 @@ pub enum Command {
 }
 
 impl Command {
-    pub fn run(self) -> ExitCode {
+    pub fn run(self) -> Result<()> {
         match self {
             Self::Idle => std::thread::sleep(LIFETIME),
-            Self::Agent => {
-                if let Err(error) = run_agent() {
-                    eprintln!("error: {error:#}");
-                    return ExitCode::FAILURE;
-                }
-            }
+            Self::Agent => run_agent()?,
         }
-        ExitCode::SUCCESS
+        Ok(())
     }
 }
 

@@ -1,7 +1,6 @@
 //! The command `relay`: the process around [`standby_relay`].
 
 use std::net::SocketAddr;
-use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
@@ -37,17 +36,7 @@ pub struct Flags {
 
 impl Flags {
     /// Runs the relay until it receives a termination signal.
-    pub fn run(&self) -> ExitCode {
-        match self.relay() {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                eprintln!("error: {error:#}");
-                ExitCode::FAILURE
-            }
-        }
-    }
-
-    fn relay(&self) -> anyhow::Result<()> {
+    pub fn run(&self) -> anyhow::Result<()> {
         let cluster_id = self.options.cluster_id.as_deref();
         self.logging.start(cluster_id, "relay")?;
         let runtime = tokio::runtime::Builder::new_current_thread()

@@ -4,7 +4,6 @@
 mod etcd;
 mod local;
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -145,17 +144,7 @@ impl Command {
             },
             _ => self.transfer(),
         };
-        // The exit code still tells the outcome if the output is closed.
-        match result {
-            Ok(outcome) => {
-                let _ = writeln!(std::io::stdout(), "{outcome}");
-                ExitCode::SUCCESS
-            }
-            Err(error) => {
-                let _ = writeln!(std::io::stderr(), "error: {error:#}");
-                ExitCode::FAILURE
-            }
-        }
+        super::exit_code(result.map(super::print))
     }
 
     fn transfer(&self) -> anyhow::Result<String> {
