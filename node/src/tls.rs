@@ -24,7 +24,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 pub use self::clients::ClientPortTls;
 pub use self::feed::{CertifiedSite, SiteCredential};
-use crate::limits::TLS_POLL_MS;
+use crate::limits::{HANDSHAKE_MS, TLS_POLL_MS};
 
 /// The file with the site's secrets, one to a line. Only the operator provides it.
 const SITE_SECRETS_FILE: &str = "site.key";
@@ -170,13 +170,14 @@ impl Tls {
         Arc::clone(&self.configs.read())
     }
 
-    /// Accepts a connection whose peer must present a certificate from the cluster's CA. Also returns
-    /// the DNS names in that certificate.
+    /// Accepts a connection whose peer must present a certificate from the cluster's CA, for one of the
+    /// `admitted` names. Also returns all DNS names in that certificate.
     pub async fn accept_mutual<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
-        limit: Duration,
+        admitted: &[&'static str],
     ) -> Result<(Accepted<S>, Vec<String>), TlsError> {
+        let limit = Duration::from_millis(HANDSHAKE_MS);
         let acceptor = TlsAcceptor::from(Arc::clone(&self.configs().mutual.config));
         let stream = match tokio::time::timeout(limit, acceptor.accept(stream)).await {
             Ok(accepted) => accepted.map_err(TlsError::Handshake)?,
@@ -184,6 +185,10 @@ impl Tls {
         };
         let chain = chain_of(&stream);
         let names = names_of(&chain)?;
+        if !names.iter().any(|name| admitted.contains(&name.as_str())) {
+            let needs = admitted[0];
+            return Err(TlsError::WrongIdentity { needs, names });
+        }
         Ok((self.cluster_trust.guard(stream, chain), names))
     }
 

@@ -10,7 +10,6 @@ use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use standby_control::OPERATOR_IDENTITY;
 use standby_interface::{Slot, Slots, accept, rate_limited};
@@ -22,8 +21,8 @@ use tokio_util::task::TaskTracker;
 
 pub use self::mirror::MirrorTarget;
 pub use self::session::{CloseReason, Session};
-use crate::limits::{CONTROL_SESSIONS_MAX, HANDSHAKE_MS, HANDSHAKES_MAX};
-use crate::tls::{Accepted, Tls, TlsError};
+use crate::limits::{CONTROL_SESSIONS_MAX, HANDSHAKES_MAX};
+use crate::tls::Tls;
 
 /// The process behind a control port: a node, an archiver or a mirror.
 pub trait Responder: Send + Sync + 'static {
@@ -121,13 +120,16 @@ async fn serve_one(
         drop(handshake);
         return run_session(slots, session.respond(stream)).await;
     };
+    let admitted = [OPERATOR_IDENTITY, standby_control::mirror::IDENTITY];
     let eviction = handshake.eviction();
     let authenticated = eviction
-        .run_until_cancelled(authenticate(tls, stream))
+        .run_until_cancelled(tls.accept_mutual(stream, &admitted))
         .await;
     drop(handshake);
     match authenticated {
-        Some(Ok((stream, OPERATOR_IDENTITY))) => run_session(slots, session.respond(stream)).await,
+        Some(Ok((stream, names))) if names.iter().any(|name| name == OPERATOR_IDENTITY) => {
+            run_session(slots, session.respond(stream)).await;
+        }
         Some(Ok((stream, _))) => run_session(slots, session.respond_to_mirror(stream)).await,
         Some(Err(error)) => error.log("rejected a control connection"),
         None => {}
@@ -146,21 +148,5 @@ async fn run_session(slots: &Semaphore, session: impl Future<Output = Result<(),
         Err(error) => {
             rate_limited!(per error.to_string(), tracing::info!(%error, "closed a control session"));
         }
-    }
-}
-
-async fn authenticate(
-    tls: &Tls,
-    stream: TcpStream,
-) -> Result<(Accepted<TcpStream>, &'static str), TlsError> {
-    let limit = Duration::from_millis(HANDSHAKE_MS);
-    let (stream, names) = tls.accept_mutual(stream, limit).await?;
-    let mut admitted = [OPERATOR_IDENTITY, standby_control::mirror::IDENTITY].into_iter();
-    match admitted.find(|identity| names.iter().any(|name| name == identity)) {
-        Some(identity) => Ok((stream, identity)),
-        None => Err(TlsError::WrongIdentity {
-            needs: OPERATOR_IDENTITY,
-            names,
-        }),
     }
 }

@@ -2,7 +2,6 @@
 //! client certificate is rejected.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use standby_interface::{Slot, Slots, accept, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -11,9 +10,9 @@ use tokio_util::sync::CancellationToken;
 
 use super::network::Accept;
 use super::{PeerContext, connection};
-use crate::limits::{HANDSHAKE_MS, HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
+use crate::limits::{HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
 use crate::pressure::Endpoints;
-use crate::tls::{Accepted, NODE_IDENTITY, Tls, TlsError};
+use crate::tls::NODE_IDENTITY;
 
 /// Accepts connections until `shutdown`.
 pub async fn run<O: Send + 'static, A: Accept>(
@@ -54,7 +53,7 @@ async fn serve<O, S>(
     };
     let eviction = handshake.eviction();
     let authenticated = eviction
-        .run_until_cancelled(authenticate(tls, stream))
+        .run_until_cancelled(tls.accept_mutual(stream, &[NODE_IDENTITY]))
         .await;
     drop(handshake);
     match authenticated {
@@ -75,19 +74,4 @@ async fn run_in_slot(slots: &Semaphore, connection: impl Future<Output = ()>) {
         ));
     };
     connection.await;
-}
-
-async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
-    tls: &Tls,
-    stream: S,
-) -> Result<(Accepted<S>, Vec<String>), TlsError> {
-    let limit = Duration::from_millis(HANDSHAKE_MS);
-    let (stream, names) = tls.accept_mutual(stream, limit).await?;
-    if !names.iter().any(|name| name == NODE_IDENTITY) {
-        return Err(TlsError::WrongIdentity {
-            needs: NODE_IDENTITY,
-            names,
-        });
-    }
-    Ok((stream, names))
 }
