@@ -15,6 +15,7 @@ use crate::limits::{
     DNS_STALE, HOST_CHECK_AFTER, ISOLATED_AFTER, MEMBER_PORTS, NODES_MAX, REFUSED_FOR, SILENCE,
     SWITCHOVER_GRACE, SWITCHOVER_SILENCE,
 };
+use crate::metrics::Reason;
 use crate::report::Report;
 
 /// What a client may do, by the port at which it connected.
@@ -47,19 +48,6 @@ impl Access {
             Self::Member(port) => 2 + port,
         }
     }
-}
-
-/// Why the connections to a node are reset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Reset {
-    /// Neither the node nor its host answers.
-    Silent,
-    /// Another node is the primary, and this one does not hand over its clients.
-    Replaced,
-    /// The address no longer belongs to the cluster.
-    Removed,
-    /// The node does not finish the requests of a member port, while the primary does.
-    Stalled,
 }
 
 /// Something that happened at a node's address.
@@ -341,10 +329,10 @@ impl Cluster {
     /// until it has a successor. So does one that has stepped down and still answers: it finishes
     /// or forwards their requests, and then closes them itself. A change of primary does not
     /// concern read-only clients, nor those of member ports.
-    pub fn reset(&self, address: NodeAddress, access: Access, now: Instant) -> Option<Reset> {
+    pub fn reset(&self, address: NodeAddress, access: Access, now: Instant) -> Option<Reason> {
         let is_ours = |node: &&Node| node.cluster().is_none() || self.has_our_id(node);
         let Some(node) = self.nodes.get(&address).filter(is_ours) else {
-            return Some(Reset::Removed);
+            return Some(Reason::Removed);
         };
         let claims_role = node.report.as_ref().is_some_and(|report| report.primary);
         let is_replaced = node.succeeded_at.is_some_and(|since| {
@@ -352,10 +340,10 @@ impl Cluster {
                 || (claims_role && now - since >= SWITCHOVER_GRACE)
         });
         match access {
-            Access::ReadWrite if is_replaced => Some(Reset::Replaced),
-            _ if node.silent => Some(Reset::Silent),
+            Access::ReadWrite if is_replaced => Some(Reason::Replaced),
+            _ if node.silent => Some(Reason::Silent),
             Access::Member(_) if self.lag(address, now) == Some(Lag::Stalled) => {
-                Some(Reset::Stalled)
+                Some(Reason::Stalled)
             }
             _ => None,
         }

@@ -3,14 +3,18 @@
 use prometheus::{IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder};
 
 /// Why the relay itself ended a client's connection.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
+    /// Neither the node nor its host answers.
     Silent,
+    /// Another node is the primary, and this one does not hand over its clients.
     Replaced,
+    /// The address no longer belongs to the cluster.
     Removed,
     HoldTimeout,
     Limit,
     Memory,
+    /// The node does not finish the requests of a member port, while the primary does.
     Stalled,
     Unacknowledged,
 }

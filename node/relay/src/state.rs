@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::address::NodeAddress;
 use crate::backlog::Backlogs;
-use crate::cluster::{Access, Cluster, Event, Lag, Reset};
+use crate::cluster::{Access, Cluster, Event, Lag};
 use crate::flows::Flows;
 use crate::kernel::CpuReading;
 use crate::limits::{CONNECTING_MAX, REQUEST_TURNS, RESPONSE_TURNS, WARNING_INTERVAL};
@@ -446,12 +446,8 @@ impl Inner {
         {
             let connections = link.connections(access);
             let reset = self.cluster.reset(link.address, access, now);
-            let reason = match reset.filter(|_| connections > 0) {
-                None => continue,
-                Some(Reset::Silent) => Reason::Silent,
-                Some(Reset::Replaced) => Reason::Replaced,
-                Some(Reset::Removed) => Reason::Removed,
-                Some(Reset::Stalled) => Reason::Stalled,
+            let Some(reason) = reset.filter(|_| connections > 0) else {
+                continue;
             };
             link.reset_connections(access);
             self.metrics.count_resets(reason, connections);

@@ -83,7 +83,7 @@ impl Fixture {
         self.now += Duration::from_millis(ms);
     }
 
-    fn reset(&self, node: u8) -> Option<Reset> {
+    fn reset(&self, node: u8) -> Option<Reason> {
         self.cluster
             .reset(address(node), Access::ReadWrite, self.now)
     }
@@ -105,7 +105,7 @@ fn a_silent_host_loses_its_connections_after_a_second() {
     assert_eq!(f.reset(1), None);
     f.pass(1);
     f.event(1, Event::HostUnreachable);
-    assert_eq!(f.reset(1), Some(Reset::Silent));
+    assert_eq!(f.reset(1), Some(Reason::Silent));
     assert_eq!(f.cluster.primary(), None);
     assert_eq!(f.cluster.reachable(), 2);
 
@@ -131,7 +131,7 @@ fn a_stopped_primary_keeps_its_connections_until_it_has_a_successor() {
         assert_eq!(f.reset(1), None);
     }
     f.role(2, 6, true);
-    assert_eq!(f.reset(1), Some(Reset::Replaced));
+    assert_eq!(f.reset(1), Some(Reason::Replaced));
     assert_eq!((f.reset(2), f.cluster.primary()), (None, Some(address(2))));
 }
 
@@ -142,7 +142,7 @@ fn a_partitioned_primary_that_still_answers_loses_its_clients_for_good() {
     assert_eq!((f.reset(1), f.cluster.primary()), (None, Some(address(2))));
     f.pass(500);
     f.role(1, 5, true);
-    assert_eq!(f.reset(1), Some(Reset::Replaced));
+    assert_eq!(f.reset(1), Some(Reason::Replaced));
     f.event(2, Event::Disconnected);
     assert_eq!(f.cluster.primary(), None);
 }
@@ -163,7 +163,7 @@ fn a_switchover_resets_nothing_in_any_order_of_reports() {
         }
         // It stops before it has closed its connections.
         f.pass(800);
-        assert_eq!(f.reset(1), Some(Reset::Replaced));
+        assert_eq!(f.reset(1), Some(Reason::Replaced));
     }
 }
 
@@ -206,7 +206,7 @@ fn an_address_expires_unless_dns_or_a_listed_node_names_it() {
     f.pass(1_000);
     f.resolve(&[1, 2]);
     assert!(!f.follows(3));
-    assert_eq!(f.reset(3), Some(Reset::Removed));
+    assert_eq!(f.reset(3), Some(Reason::Removed));
     f.role(3, 9, true);
     assert_eq!(f.cluster.primary(), Some(address(1)));
 }
@@ -241,7 +241,7 @@ fn another_clusters_node_at_a_reused_address_gets_no_clients() {
     let mut f = Fixture::healthy();
     f.report(3, naming(foreign_primary(), &[8]));
     assert!(!f.follows(8));
-    assert_eq!(f.reset(3), Some(Reset::Removed));
+    assert_eq!(f.reset(3), Some(Reason::Removed));
     assert_eq!((f.reset(1), f.cluster.primary()), (None, Some(address(1))));
     // Not even while it is the only one that answers.
     f.event(1, Event::Disconnected);

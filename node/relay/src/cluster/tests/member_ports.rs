@@ -41,7 +41,7 @@ impl Fixture {
         Access::members().map(node).collect::<Vec<_>>().join(" ")
     }
 
-    fn member_reset(&self, node: u8) -> Option<Reset> {
+    fn member_reset(&self, node: u8) -> Option<Reason> {
         self.cluster
             .reset(address(node), Access::Member(0), self.now)
     }
@@ -91,7 +91,7 @@ fn followers_keep_their_clients_through_a_failover() {
         f.report(2, promoted.clone());
     }
     assert_eq!(f.ports(), "- 2 3");
-    assert_eq!(f.member_reset(1), Some(Reset::Stalled));
+    assert_eq!(f.member_reset(1), Some(Reason::Stalled));
 }
 
 #[test]
@@ -103,14 +103,14 @@ fn a_replica_that_waits_or_is_quiet_is_reset_but_the_standby_is_only_drained() {
     assert_eq!(f.cluster.lag(address(2), f.now), Some(Lag::Slow));
     assert_eq!(
         [2, 3].map(|node| f.member_reset(node)),
-        [None, Some(Reset::Stalled)]
+        [None, Some(Reason::Stalled)]
     );
 
     let mut f = Fixture::bound();
     f.serve_for(1_400, &[1, 2]);
     assert_eq!(f.member_reset(3), None);
     f.serve_for(200, &[1, 2]);
-    assert_eq!(f.member_reset(3), Some(Reset::Stalled));
+    assert_eq!(f.member_reset(3), Some(Reason::Stalled));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn the_standby_is_the_reference_while_the_primary_is_out_of_reach() {
     let mut f = Fixture::bound();
     f.event(1, Event::Disconnected);
     f.serve_for(1_600, &[2]);
-    assert_eq!(f.member_reset(3), Some(Reset::Stalled));
+    assert_eq!(f.member_reset(3), Some(Reason::Stalled));
     assert_eq!(f.ports(), "- 2 -");
 }
 

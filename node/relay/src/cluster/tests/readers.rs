@@ -20,7 +20,7 @@ impl Fixture {
         addresses.collect()
     }
 
-    fn reader_reset(&self, node: u8) -> Option<Reset> {
+    fn reader_reset(&self, node: u8) -> Option<Reason> {
         self.cluster
             .reset(address(node), Access::ReadOnly, self.now)
     }
@@ -68,9 +68,9 @@ fn only_silence_resets_readers() {
     let mut fixture = Fixture::with_replicas();
     fixture.report(3, readable(report(3, 6, true), false));
     fixture.pass(1_000);
-    assert_eq!(fixture.reset(1), Some(Reset::Replaced));
+    assert_eq!(fixture.reset(1), Some(Reason::Replaced));
     assert_eq!([1, 3, 4].map(|node| fixture.reader_reset(node)), [None; 3]);
     fixture.event(4, Event::HostUnreachable);
-    assert_eq!(fixture.reader_reset(4), Some(Reset::Silent));
+    assert_eq!(fixture.reader_reset(4), Some(Reason::Silent));
     assert_eq!(fixture.readable(), ["10.0.0.3:8101"]);
 }
