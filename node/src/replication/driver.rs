@@ -448,11 +448,7 @@ impl<O: Send + 'static> Driver<O> {
             }
             Output::Close(session) => self.link(session, PeerLink::Close),
             Output::Follow(node) => {
-                self.parts.follow.send_if_modified(|old| {
-                    let differs = *old != node;
-                    old.clone_from(&node);
-                    differs
-                });
+                send_if_changed(&self.parts.follow, &node);
             }
             Output::Commit(index) => self.commit(index),
             Output::ReadReady(ticket, index) => self.answer_read(ticket, index, unapplied),
@@ -482,4 +478,15 @@ impl<O: Send + 'static> Driver<O> {
             self.pending.refuse_all(&ReplicationError::RoleLost);
         }
     }
+}
+
+/// Wakes the receivers only if `value` is new, and returns whether it is.
+fn send_if_changed<T: Clone + PartialEq>(sender: &watch::Sender<T>, value: &T) -> bool {
+    sender.send_if_modified(|old| {
+        let differs = old != value;
+        if differs {
+            old.clone_from(value);
+        }
+        differs
+    })
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use standby_core::Index;
 
-use super::Driver;
+use super::{Driver, send_if_changed};
 use crate::replication::{ApplyJob, LogJob, Notification};
 
 impl<O: Send + 'static> Driver<O> {
@@ -56,14 +56,7 @@ impl<O: Send + 'static> Driver<O> {
                 peers, client_url, ..
             } => {
                 let addresses_now = (peers, client_url);
-                let changed = self.parts.addresses.send_if_modified(|old| {
-                    let differs = *old != addresses_now;
-                    if differs {
-                        old.clone_from(&addresses_now);
-                    }
-                    differs
-                });
-                if changed {
+                if send_if_changed(&self.parts.addresses, &addresses_now) {
                     let (peers, client_url) = addresses_now;
                     self.log_job(LogJob::StoreAddresses { peers, client_url });
                 }

@@ -7,7 +7,7 @@ use standby_core::replica::{Digest, LinkState, PeerStatus, RoleKind, Status};
 use standby_core::{Index, Micros};
 use standby_interface::{Role, RoleInfo};
 
-use super::Driver;
+use super::{Driver, send_if_changed};
 use crate::limits::{OPERATOR_CONTACT_MS, PRIMARY_UNANSWERED_MS, REPORT_PACE_MS};
 
 impl<O: Send + 'static> Driver<O> {
@@ -89,13 +89,7 @@ impl<O: Send + 'static> Driver<O> {
 
     /// `attached` means that the feed connects this node to a serving primary.
     fn publish_role(&self, status: &Status, attached: bool, now: Micros) {
-        self.parts.view.send_if_modified(|old| {
-            let differs = *old != status.view;
-            if differs {
-                old.clone_from(&status.view);
-            }
-            differs
-        });
+        send_if_changed(&self.parts.view, &status.view);
         let role = match status.role {
             RoleKind::Unassigned | RoleKind::Restarted => Role::Unassigned,
             RoleKind::Follower => Role::Follower,
@@ -113,11 +107,7 @@ impl<O: Send + 'static> Driver<O> {
                 primary_alive: attached || self.primary_alive(status, now),
             }
         };
-        self.parts.role.send_if_modified(|old| {
-            let differs = *old != info;
-            old.clone_from(&info);
-            differs
-        });
+        send_if_changed(&self.parts.role, &info);
     }
 }
 
