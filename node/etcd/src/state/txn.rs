@@ -116,55 +116,23 @@ fn compare_holds(before: &impl CompareSource, compare: &Compare) -> Result<bool,
 
 /// Compares one key. A missing operand counts as zero or as the empty value.
 fn compare_one(compare: &Compare, kv: &KeyValue) -> bool {
-    let union = compare.target_union.as_ref();
-    let number = |given: Option<i64>, is: i64| is.cmp(&given.unwrap_or(0));
-    let ordering = match CompareTarget::try_from(compare.target) {
-        Ok(CompareTarget::Value) => match union {
-            Some(TargetUnion::Value(value)) => kv.value.cmp(value),
-            _ => kv.value[..].cmp(&[]),
-        },
-        Ok(CompareTarget::Create) => number(
-            union.and_then(|u| {
-                if let TargetUnion::CreateRevision(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.create_revision,
-        ),
-        Ok(CompareTarget::Mod) => number(
-            union.and_then(|u| {
-                if let TargetUnion::ModRevision(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.mod_revision,
-        ),
-        Ok(CompareTarget::Version) => number(
-            union.and_then(|u| {
-                if let TargetUnion::Version(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.version,
-        ),
-        Ok(CompareTarget::Lease) => number(
-            union.and_then(|u| {
-                if let TargetUnion::Lease(n) = u {
-                    Some(*n)
-                } else {
-                    None
-                }
-            }),
-            kv.lease,
-        ),
+    use CompareTarget::{Create, Lease, Mod, Value, Version};
+    let ordering = match (
+        CompareTarget::try_from(compare.target),
+        &compare.target_union,
+    ) {
+        (Ok(Value), Some(TargetUnion::Value(given))) => kv.value.cmp(given),
+        (Ok(Value), _) => kv.value[..].cmp(&[]),
+        (Ok(Create), Some(TargetUnion::CreateRevision(given))) => kv.create_revision.cmp(given),
+        (Ok(Create), _) => kv.create_revision.cmp(&0),
+        (Ok(Mod), Some(TargetUnion::ModRevision(given))) => kv.mod_revision.cmp(given),
+        (Ok(Mod), _) => kv.mod_revision.cmp(&0),
+        (Ok(Version), Some(TargetUnion::Version(given))) => kv.version.cmp(given),
+        (Ok(Version), _) => kv.version.cmp(&0),
+        (Ok(Lease), Some(TargetUnion::Lease(given))) => kv.lease.cmp(given),
+        (Ok(Lease), _) => kv.lease.cmp(&0),
         // In etcd an unknown target compares as equal.
-        Err(_) => Ordering::Equal,
+        (Err(_), _) => Ordering::Equal,
     };
     match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => ordering == Ordering::Equal,
