@@ -97,16 +97,9 @@ pub enum LogError {
     /// unchanged.
     #[error("log: refusing to append to a damaged log")]
     Damaged(#[source] Damage),
-    /// An option is invalid.
-    #[error("log: {field} is {given}, but must be {expected}")]
-    Option {
-        /// The field of `LogOptions`.
-        field: &'static str,
-        /// Its value.
-        given: u64,
-        /// A description of the valid values.
-        expected: &'static str,
-    },
+    /// `LogOptions::segment_bytes` is invalid.
+    #[error("log: segment_bytes is {0}, but must be a multiple of 4096 from 16 KiB to 1 GiB")]
+    SegmentSize(u64),
     /// The log was written in a newer format.
     #[error(
         "log segment {segment:016x} has format version {found}, but this build supports {known}"

@@ -20,8 +20,8 @@ impl Log {
     /// truncates a torn tail. Everything reported in [`Recovered`] is durable on return.
     ///
     /// # Errors
-    /// [`LogError::Io`], [`LogError::Option`], [`LogError::Version`], [`LogError::NewerEntry`], or
-    /// [`LogError::NoSpace`] if a new segment is needed and does not fit. Corruption is reported in
+    /// [`LogError::Io`], [`LogError::SegmentSize`], [`LogError::Version`], [`LogError::NewerEntry`],
+    /// or [`LogError::NoSpace`] if a new segment is needed and does not fit. Corruption is reported in
     /// [`Recovered`], not as an error.
     pub fn open(
         dir: &Path,

@@ -30,11 +30,7 @@ impl LogOptions {
     pub(super) fn check(&self) -> Result<(), LogError> {
         let range = limits::SEGMENT_MIN_BYTES..=limits::SEGMENT_MAX_BYTES;
         if !range.contains(&self.segment_bytes) || !self.segment_bytes.is_multiple_of(4096) {
-            return Err(LogError::Option {
-                field: "segment_bytes",
-                given: self.segment_bytes,
-                expected: "a multiple of 4096 from 16 KiB to 1 GiB",
-            });
+            return Err(LogError::SegmentSize(self.segment_bytes));
         }
         Ok(())
     }

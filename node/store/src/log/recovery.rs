@@ -58,9 +58,7 @@ pub(super) struct Scanned {
     pub next_id: u64,
     /// Offset in the newest segment below which all data is known to be durable.
     pub known_durable: u32,
-    /// Whether the newest segment has frames past its last valid one, so that it must not be
-    /// appended to.
-    pub has_torn_tail: bool,
+    /// The newest segment's frames past its last valid one. With any, it must not be appended to.
     pub torn: Option<TornTail>,
     pub damaged: Option<Damage>,
     sync_mark: Option<SyncMark>,
@@ -78,7 +76,6 @@ impl Scanned {
             spares: Vec::new(),
             next_id: 1,
             known_durable: FRAMES_START,
-            has_torn_tail: false,
             torn: None,
             damaged: None,
             sync_mark: None,
@@ -370,7 +367,6 @@ fn read_segment(
                     "invalid frame in data known to be durable",
                 ));
             } else if tail.bytes > 0 {
-                found.has_torn_tail = true;
                 found.torn = Some(TornTail {
                     after: found.last,
                     bytes: tail.bytes,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use standby_core::{Epoch, Index, Position};
 
 use super::clock::ClockEntry;
-use super::frame::FrameContext;
+use super::frame::{FrameContext, u32_at, u64_at};
 use crate::disk::DiskFile;
 
 /// Offset of a segment's first frame.
@@ -79,17 +79,11 @@ impl Header {
     fn decode(bytes: &[u8; HEADER_BYTES], id: u64) -> Result<Self, HeaderError> {
         let mut blank = *bytes;
         blank[12..16].fill(0);
-        let u64_at = |at: usize| {
-            u64::from_le_bytes(bytes[at..at + 8].try_into().expect("slice has eight bytes"))
-        };
-        let u32_at = |at: usize| {
-            u32::from_le_bytes(bytes[at..at + 4].try_into().expect("slice has four bytes"))
-        };
-        if bytes[..8] != MAGIC || crc32c::crc32c(&blank) != u32_at(12) {
+        if bytes[..8] != MAGIC || crc32c::crc32c(&blank) != u32_at(bytes, 12) {
             return Err(HeaderError::Invalid);
         }
-        if u32_at(8) != FORMAT_VERSION {
-            return Err(HeaderError::Version(u32_at(8)));
+        if u32_at(bytes, 8) != FORMAT_VERSION {
+            return Err(HeaderError::Version(u32_at(bytes, 8)));
         }
         let start_kind = match bytes[48] {
             1 => StartKind::Continue,
@@ -97,16 +91,16 @@ impl Header {
             _ => return Err(HeaderError::Invalid),
         };
         // A recycled file keeps its old header between the rename and the write of the new one.
-        if u64_at(16) != id {
+        if u64_at(bytes, 16) != id {
             return Err(HeaderError::Invalid);
         }
-        let base = Position::new(Epoch(u64_at(40)), Index(u64_at(32)));
+        let base = Position::new(Epoch(u64_at(bytes, 40)), Index(u64_at(bytes, 32)));
         Ok(Self {
             id,
-            salt: u64_at(24),
+            salt: u64_at(bytes, 24),
             base,
             start_kind,
-            size: u32_at(52),
+            size: u32_at(bytes, 52),
         })
     }
 
@@ -164,9 +158,7 @@ pub(crate) fn read_mark(file: &dyn DiskFile, context: FrameContext) -> io::Resul
     let complete = file.read_at(&mut bytes, MARK_AT)? == MARK_BYTES;
     let crc = crc32c::crc32c_append(context.seed, &bytes[..12]);
     if complete && bytes[..8] == context.segment.to_le_bytes() && bytes[12..] == crc.to_le_bytes() {
-        return Ok(u32::from_le_bytes(
-            bytes[8..12].try_into().expect("slice has four bytes"),
-        ));
+        return Ok(u32_at(&bytes, 8));
     }
     Ok(FRAMES_START)
 }

@@ -296,13 +296,7 @@ fn invalid_options_are_rejected() {
         };
         let disk = std::sync::Arc::new(FaultyDisk::default());
         let error = standby_store::log::Log::open_on(disk, options).unwrap_err();
-        assert!(matches!(
-            error,
-            LogError::Option {
-                field: "segment_bytes",
-                ..
-            }
-        ));
+        assert!(matches!(error, LogError::SegmentSize(_)));
     }
 }
 

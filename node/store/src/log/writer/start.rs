@@ -62,7 +62,7 @@ impl LogWriter {
         if writer.damaged.is_some() {
             writer.after_damage = found.dead;
         } else {
-            writer.repair(found.known_durable, found.has_torn_tail, found.dead)?;
+            writer.repair(found.known_durable, found.torn.is_some(), found.dead)?;
         }
         writer.spares.preallocate();
         Ok((writer, LogReader { state }, recovered))
