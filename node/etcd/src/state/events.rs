@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::watch::{Interest, RevisionEvents, WatchHub};
+use crate::watch::{Interest, RevisionEvents};
 
 /// Notified of each revision after it becomes readable and before the client gets its response. It
 /// is called on the apply thread, so it must not block or call back into the state machine. Reading
@@ -33,30 +33,4 @@ pub trait EventSink: Send + Sync + 'static {
     /// A snapshot at `revision` replaced the state. Watchers must read the revisions they missed
     /// from history.
     fn restored(&self, revision: i64);
-}
-
-impl EventSink for WatchHub {
-    fn applied(&self, revisions: &[RevisionEvents]) {
-        Self::applied(self, revisions);
-    }
-
-    fn interest(&self, key: &Bytes) -> Interest {
-        Self::interest(self, key)
-    }
-
-    fn omit(&self, key: &Bytes) {
-        Self::omit(self, key);
-    }
-
-    fn wants_previous(&self, key: &Bytes) -> bool {
-        Self::wants_previous(self, key)
-    }
-
-    fn jumped(&self, revision: i64) {
-        Self::jumped(self, revision);
-    }
-
-    fn restored(&self, revision: i64) {
-        Self::restored(self, revision);
-    }
 }

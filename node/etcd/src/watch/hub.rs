@@ -1,6 +1,6 @@
 //! The watch core behind a lock, with a wake-up signal per stream.
 //!
-//! The state calls [`WatchHub::applied`] after a revision becomes readable and before the client
+//! The state calls [`EventSink::applied`] after a revision becomes readable and before the client
 //! gets its response, so a progress request after a write reports at least that write's revision.
 //! The lock covers only lookups; each stream builds its own responses.
 
@@ -18,6 +18,7 @@ use super::queue::Item;
 use super::stream::StreamId;
 use crate::memory::{Charge, Memory};
 use crate::pb::etcdserverpb::WatchCreateRequest;
+use crate::state::EventSink;
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -48,42 +49,6 @@ impl WatchHub {
     pub fn limit(&self, memory: &Memory) {
         let mut shared = self.shared.lock();
         shared.core.limit(memory.budget().clone());
-    }
-
-    /// Returns what to collect of a change to `key`; see [`WatchCore::interest`].
-    #[must_use]
-    pub fn interest(&self, key: &Bytes) -> Interest {
-        self.shared.lock().core.interest(key)
-    }
-
-    /// See [`WatchCore::omit`].
-    pub fn omit(&self, key: &Bytes) {
-        self.shared.lock().core.omit(key);
-    }
-
-    /// Whether a watcher of `key` asked for previous versions.
-    #[must_use]
-    pub fn wants_previous(&self, key: &Bytes) -> bool {
-        self.shared.lock().core.wants_previous(key)
-    }
-
-    /// Delivers applied revisions, which must already be readable from history.
-    pub fn applied(&self, revisions: &[RevisionEvents]) {
-        self.change(|core, woken| {
-            for revision in revisions {
-                core.applied(revision, woken);
-            }
-        });
-    }
-
-    /// Handles a revision jump after data loss; see [`WatchCore::jumped`].
-    pub fn jumped(&self, revision: i64) {
-        self.change(|core, woken| core.jumped(revision, woken));
-    }
-
-    /// Handles a snapshot at `revision` replacing the state.
-    pub fn restored(&self, revision: i64) {
-        self.change(|core, woken| core.restored(revision, woken));
     }
 
     fn change(&self, change: impl FnOnce(&mut WatchCore, &mut Vec<StreamId>)) {
@@ -135,6 +100,36 @@ impl WatchHub {
             id,
             wake,
         }
+    }
+}
+
+impl EventSink for WatchHub {
+    fn interest(&self, key: &Bytes) -> Interest {
+        self.shared.lock().core.interest(key)
+    }
+
+    fn omit(&self, key: &Bytes) {
+        self.shared.lock().core.omit(key);
+    }
+
+    fn wants_previous(&self, key: &Bytes) -> bool {
+        self.shared.lock().core.wants_previous(key)
+    }
+
+    fn applied(&self, revisions: &[RevisionEvents]) {
+        self.change(|core, woken| {
+            for revision in revisions {
+                core.applied(revision, woken);
+            }
+        });
+    }
+
+    fn jumped(&self, revision: i64) {
+        self.change(|core, woken| core.jumped(revision, woken));
+    }
+
+    fn restored(&self, revision: i64) {
+        self.change(|core, woken| core.restored(revision, woken));
     }
 }
 
