@@ -99,13 +99,7 @@ impl Budget {
         Registration { budget, id }
     }
 
-    /// The number of evictions of this kind so far.
-    #[must_use]
-    pub fn evictions(&self, eviction: Eviction) -> u64 {
-        self.eviction_counter(eviction).get()
-    }
-
-    fn eviction_counter(&self, eviction: Eviction) -> IntCounter {
+    pub(super) fn eviction_counter(&self, eviction: Eviction) -> IntCounter {
         self.shared.evictions.with_label_values(&[eviction.label()])
     }
 

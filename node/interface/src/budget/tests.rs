@@ -143,7 +143,8 @@ async fn stalled_responses_are_evicted_only_for_a_waiting_read_and_harmlessly_fi
     let _released = stall(&budget, 200, Eviction::Release).await;
     let (small, _registration) = stall(&budget, 150, Eviction::Abort).await;
     let _large = stall(&budget, 400, Eviction::Abort).await;
-    let evictions = || [Eviction::Release, Eviction::Abort].map(|kind| budget.evictions(kind));
+    let evictions =
+        || [Eviction::Release, Eviction::Abort].map(|kind| budget.eviction_counter(kind).get());
     sleep(LONG).await;
     assert_eq!(evictions(), [0, 0]);
     let _first = reserve(&budget, 200).await.unwrap();

@@ -10,7 +10,7 @@ mod start;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use standby_core::{Entry, Epoch, Index, Position};
+use standby_core::{Entry, Index, Position};
 use uuid::Uuid;
 
 use super::clock::RecentClocks;
@@ -192,22 +192,10 @@ impl LogWriter {
         self.state.read().base
     }
 
-    /// The index of the first entry, or of the next to be written if the log is empty.
-    #[must_use]
-    pub fn first(&self) -> Index {
-        self.base().index.next()
-    }
-
     /// The position of the last entry, or the base if the log is empty.
     #[must_use]
     pub fn last(&self) -> Position {
         self.state.read().last
-    }
-
-    /// Each epoch in the log with its first index, in ascending order.
-    #[must_use]
-    pub fn epochs(&self) -> Vec<(Epoch, Index)> {
-        self.state.read().epochs.clone()
     }
 
     /// Bytes used by the segments, excluding spare files.

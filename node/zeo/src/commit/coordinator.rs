@@ -197,11 +197,6 @@ impl Coordinator {
         self.lock.pause();
     }
 
-    /// The tid of the last queued commit.
-    pub fn last(&self) -> Tid {
-        self.last
-    }
-
     /// When the holder got the lock; `None` if it is free.
     pub fn locked_since(&self) -> Option<Duration> {
         self.holder().map(|(_, since)| since)

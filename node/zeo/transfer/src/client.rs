@@ -117,11 +117,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// The encoding in use.
-    pub fn encoding(&self) -> Encoding {
-        self.encoding
-    }
-
     /// Changes how long to wait while the server neither reads nor writes.
     pub fn set_timeout(&mut self, timeout: Duration) {
         self.timeout = timeout;
