@@ -3,7 +3,7 @@
 //! Each method keeps its own counters, so a call looks up no labels and allocates nothing.
 
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -14,6 +14,7 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, Opts, Registry,
     exponential_buckets,
 };
+use prost_reflect::DescriptorPool;
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::Service;
@@ -26,58 +27,24 @@ const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
 
-/// The measured methods, the most frequent first. A fixed list keeps clients from creating series.
-const METHODS: &[(&str, &str)] = &[
-    ("/etcdserverpb.KV/Range", UNARY),
-    ("/etcdserverpb.KV/Put", UNARY),
-    ("/etcdserverpb.KV/Txn", UNARY),
-    ("/etcdserverpb.KV/DeleteRange", UNARY),
-    ("/etcdserverpb.KV/RangeStream", SERVER_STREAM),
-    ("/etcdserverpb.KV/Compact", UNARY),
-    ("/etcdserverpb.Watch/Watch", BIDI_STREAM),
-    ("/etcdserverpb.Lease/LeaseGrant", UNARY),
-    ("/etcdserverpb.Lease/LeaseRevoke", UNARY),
-    ("/etcdserverpb.Lease/LeaseKeepAlive", BIDI_STREAM),
-    ("/etcdserverpb.Lease/LeaseTimeToLive", UNARY),
-    ("/etcdserverpb.Lease/LeaseLeases", UNARY),
-    ("/etcdserverpb.Cluster/MemberAdd", UNARY),
-    ("/etcdserverpb.Cluster/MemberRemove", UNARY),
-    ("/etcdserverpb.Cluster/MemberUpdate", UNARY),
-    ("/etcdserverpb.Cluster/MemberList", UNARY),
-    ("/etcdserverpb.Cluster/MemberPromote", UNARY),
-    ("/etcdserverpb.Maintenance/Alarm", UNARY),
-    ("/etcdserverpb.Maintenance/Status", UNARY),
-    ("/etcdserverpb.Maintenance/Defragment", UNARY),
-    ("/etcdserverpb.Maintenance/Hash", UNARY),
-    ("/etcdserverpb.Maintenance/HashKV", UNARY),
-    ("/etcdserverpb.Maintenance/Snapshot", SERVER_STREAM),
-    ("/etcdserverpb.Maintenance/MoveLeader", UNARY),
-    ("/etcdserverpb.Maintenance/Downgrade", UNARY),
-    ("/v3lockpb.Lock/Lock", UNARY),
-    ("/v3lockpb.Lock/Unlock", UNARY),
-    ("/v3electionpb.Election/Campaign", UNARY),
-    ("/v3electionpb.Election/Proclaim", UNARY),
-    ("/v3electionpb.Election/Leader", UNARY),
-    ("/v3electionpb.Election/Observe", SERVER_STREAM),
-    ("/v3electionpb.Election/Resign", UNARY),
-    ("/etcdserverpb.Auth/Authenticate", UNARY),
-    ("/etcdserverpb.Auth/AuthEnable", UNARY),
-    ("/etcdserverpb.Auth/AuthDisable", UNARY),
-    ("/etcdserverpb.Auth/AuthStatus", UNARY),
-    ("/etcdserverpb.Auth/UserAdd", UNARY),
-    ("/etcdserverpb.Auth/UserGet", UNARY),
-    ("/etcdserverpb.Auth/UserList", UNARY),
-    ("/etcdserverpb.Auth/UserDelete", UNARY),
-    ("/etcdserverpb.Auth/UserChangePassword", UNARY),
-    ("/etcdserverpb.Auth/UserGrantRole", UNARY),
-    ("/etcdserverpb.Auth/UserRevokeRole", UNARY),
-    ("/etcdserverpb.Auth/RoleAdd", UNARY),
-    ("/etcdserverpb.Auth/RoleGet", UNARY),
-    ("/etcdserverpb.Auth/RoleList", UNARY),
-    ("/etcdserverpb.Auth/RoleDelete", UNARY),
-    ("/etcdserverpb.Auth/RoleGrantPermission", UNARY),
-    ("/etcdserverpb.Auth/RoleRevokePermission", UNARY),
-];
+/// The path and the type of each measured method, those of `KV` first. A fixed list keeps clients from
+/// creating series.
+static METHODS: LazyLock<Vec<(String, &str)>> = LazyLock::new(|| {
+    let pool = DescriptorPool::decode(crate::pb::DESCRIPTORS);
+    let pool = pool.expect("the build writes valid descriptors");
+    let mut methods = Vec::new();
+    for service in pool.services() {
+        for method in service.methods() {
+            let kind = match (method.is_client_streaming(), method.is_server_streaming()) {
+                (true, _) => BIDI_STREAM,
+                (false, true) => SERVER_STREAM,
+                (false, false) => UNARY,
+            };
+            methods.push((format!("/{}/{}", service.full_name(), method.name()), kind));
+        }
+    }
+    methods
+});
 
 /// One method's series.
 struct Method {
@@ -115,10 +82,9 @@ pub(crate) struct Measured<S> {
 impl<S> Measured<S> {
     /// Wraps `service`, and registers its metrics.
     pub(crate) fn new(service: S, registry: &Registry) -> prometheus::Result<Self> {
-        let started = IntCounterVec::new(
-            Opts::new("grpc_server_started_total", "Calls started."),
-            &["grpc_type", "grpc_service", "grpc_method"],
-        )?;
+        let labels = ["grpc_type", "grpc_service", "grpc_method"];
+        let counter = |name, help| IntCounterVec::new(Opts::new(name, help), &labels);
+        let started = counter("grpc_server_started_total", "Calls started.")?;
         let handled = IntCounterVec::new(
             Opts::new("grpc_server_handled_total", "Calls ended, by status code."),
             &["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
@@ -126,22 +92,16 @@ impl<S> Measured<S> {
         let durations = HistogramVec::new(
             HistogramOpts::new("grpc_server_handling_seconds", "Duration of unary calls.")
                 .buckets(exponential_buckets(0.000_125, 2.0, 17)?),
-            &["grpc_type", "grpc_service", "grpc_method"],
+            &labels,
         )?;
-        let messages = |name, help| {
-            IntCounterVec::new(
-                Opts::new(name, help),
-                &["grpc_type", "grpc_service", "grpc_method"],
-            )
-        };
-        let received = messages("grpc_server_msg_received_total", "Messages received.")?;
-        let sent = messages("grpc_server_msg_sent_total", "Messages sent.")?;
+        let received = counter("grpc_server_msg_received_total", "Messages received.")?;
+        let sent = counter("grpc_server_msg_sent_total", "Messages sent.")?;
         registry.register(Box::new(received.clone()))?;
         registry.register(Box::new(sent.clone()))?;
         registry.register(Box::new(started.clone()))?;
         registry.register(Box::new(handled.clone()))?;
         registry.register(Box::new(durations.clone()))?;
-        let methods = METHODS.iter().map(|&(path, kind)| {
+        let methods = METHODS.iter().map(|&(ref path, kind)| {
             let names = path[1..].split_once('/');
             let (service, method) = names.expect("each path names a service and a method");
             Arc::new(Method {
