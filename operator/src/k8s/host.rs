@@ -19,6 +19,19 @@ const LOCAL_PROVIDERS: [&str; 3] = ["kind://", "k3s://", "rke2://"];
 /// The host label that names its zone.
 const LABEL_ZONE: &str = "topology.kubernetes.io/zone";
 
+/// The label used by Kubernetes' built-in local volumes. Its value may differ from the host's name.
+pub const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
+
+/// The taints of a host.
+pub fn taints(host: &Node) -> impl Iterator<Item = &Taint> {
+    host.spec.iter().flat_map(|spec| &spec.taints).flatten()
+}
+
+/// Whether `taint` keeps the scheduler from placing a pod with these tolerations.
+pub fn repels(taint: &Taint, tolerations: &[Toleration]) -> bool {
+    taint.effect != "PreferNoSchedule" && !tolerations.iter().any(|one| tolerates(one, taint))
+}
+
 /// The zone of a host, if it has one.
 #[must_use]
 pub fn zone(host: &Node) -> Option<String> {
@@ -42,7 +55,7 @@ pub fn cordons(host: &Node, tolerations: &[Toleration]) -> bool {
         ..Taint::default()
     });
     let removal = |taint: &&Taint| REMOVAL_TAINTS.contains(&taint.key.as_str());
-    let taints = spec.taints.iter().flatten().filter(removal);
+    let taints = taints(host).filter(removal);
     let untolerated = |taint: &Taint| !tolerations.iter().any(|one| tolerates(one, taint));
     taints.chain(&unschedulable).any(untolerated)
 }
@@ -51,9 +64,8 @@ pub fn cordons(host: &Node, tolerations: &[Toleration]) -> bool {
 /// does not show that: Karpenter withdraws it if it gets no new host.
 #[must_use]
 pub fn is_expiring(host: &Node) -> bool {
-    let mut taints = host.spec.iter().flat_map(|spec| &spec.taints).flatten();
     host.metadata.deletion_timestamp.is_some()
-        && taints.any(|taint| KARPENTER_TAINTS.iter().any(|(key, _)| *key == taint.key))
+        && taints(host).any(|taint| KARPENTER_TAINTS.iter().any(|(key, _)| *key == taint.key))
 }
 
 /// Whether Karpenter would terminate a host without waiting for a pod with these tolerations.

@@ -6,5 +6,6 @@ pub mod clients;
 pub mod find;
 mod hedge;
 pub mod host;
+pub mod pod;
 pub mod priority_limiter;
 pub mod sanitize;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use k8s_openapi::api::core::v1::{ContainerStatus, Pod, PodStatus};
+use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use standby_api::names;
 use standby_operator_core::model::{Exit, TaskPod};
@@ -11,6 +11,7 @@ use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, CONTAINER, Ta
 use super::owner;
 use crate::context::Context;
 use crate::k8s::host::host_ready;
+use crate::k8s::pod::{container_status, has_finished, why_waiting};
 use crate::key::Key;
 
 /// The backup pods of the cluster whose resource has this `uid`.
@@ -37,25 +38,26 @@ pub fn task_pods(context: &Context, key: &Key, uid: &str) -> BTreeMap<Task, Task
 }
 
 fn task_pod(pod: &Pod, cluster_uid: &str) -> TaskPod {
-    let status = pod.status.clone().unwrap_or_default();
-    let mut containers = status.container_statuses.iter().flatten();
-    let container = containers.find(|container| container.name == CONTAINER);
+    let ip = pod.status.as_ref().and_then(|status| status.pod_ip.clone());
+    let container = container_status(pod, CONTAINER);
+    let waiting_reason =
+        why_waiting(pod, CONTAINER).filter(|parts| *parts != ["ContainerCreating"]);
     let state = container.and_then(|container| container.state.as_ref());
     // The pod of an earlier cluster with this name counts as outdated, and its result as void.
     let is_ours = owner(pod) == Some(cluster_uid);
     let annotation = |key: &str| pod.annotations().get(key).filter(|_| is_ours).cloned();
     TaskPod {
         uid: pod.uid().unwrap_or_default(),
-        ip: status.pod_ip.clone().filter(|ip| is_ours && !ip.is_empty()),
+        ip: ip.filter(|ip| is_ours && !ip.is_empty()),
         created_at: pod.creation_timestamp().map_or_default(|time| time.0),
         built_from: annotation(names::ANNOTATION_BUILT_FROM),
         subject: annotation(ANNOTATION_SUBJECT),
         deleting: pod.metadata.deletion_timestamp.is_some(),
-        finished: matches!(status.phase.as_deref(), Some("Failed" | "Succeeded")),
+        finished: has_finished(pod),
         running: state.is_some_and(|state| state.running.is_some()),
         started_at: state.and_then(|state| Some(state.running.as_ref()?.started_at.as_ref()?.0)),
         host_down: false,
-        waiting_reason: waiting_reason(&status, container).unwrap_or_default(),
+        waiting_reason: waiting_reason.unwrap_or_default().join(": "),
         exit: container.filter(|_| is_ours).and_then(last_exit),
     }
 }
@@ -66,20 +68,6 @@ fn last_exit(container: &ContainerStatus) -> Option<Exit> {
     let cause = end.reason.as_deref().unwrap_or("terminated");
     let text = end.message.as_deref().unwrap_or_default();
     Some(Exit::parse(end.exit_code, cause, text))
-}
-
-fn waiting_reason(status: &PodStatus, container: Option<&ContainerStatus>) -> Option<String> {
-    let mut conditions = status.conditions.iter().flatten();
-    let unscheduled = conditions
-        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
-    let parts = if let Some(condition) = unscheduled {
-        [&condition.reason, &condition.message]
-    } else {
-        let waiting = container?.state.as_ref()?.waiting.as_ref()?;
-        [&waiting.reason, &waiting.message]
-    };
-    let parts: Vec<&str> = parts.into_iter().filter_map(Option::as_deref).collect();
-    Some(parts.join(": ")).filter(|text| text != "ContainerCreating")
 }
 
 #[cfg(test)]

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Affinity, Node, Taint};
+use k8s_openapi::api::core::v1::{Affinity, Node};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
 use standby_api::names::ANNOTATION_ELIGIBLE_HOSTS;
 use standby_operator_core::model::NodeFacts;
-use standby_operator_core::resources::pod::{requires_host_spread, tolerates};
+use standby_operator_core::resources::pod::requires_host_spread;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::volumes::{Volumes, fits};
-use crate::k8s::host::{cordoned, host_ready};
+use crate::k8s::host::{cordoned, host_ready, repels, taints};
 
 /// If any pod is on a cordoned or shared host, notes in each PVC whether its node could move to another
 /// host. This is an estimate that ignores resource requests.
@@ -96,10 +96,6 @@ fn is_schedulable(host: &Node, cluster: &ValidatedCluster) -> bool {
     let architecture = host.labels().get("kubernetes.io/arch");
     let runs_image = pod.architecture.is_none() || pod.architecture.as_ref() == architecture;
     let selected = runs_image && is_selected(host, placement.node_selector.iter(), Some(affinity));
-    let tolerated = |taint: &Taint| {
-        let mut tolerations = placement.tolerations.iter();
-        taint.effect == "PreferNoSchedule" || tolerations.any(|one| tolerates(one, taint))
-    };
-    let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
-    host_ready(host) && !cordoned(host) && selected && taints.into_iter().flatten().all(tolerated)
+    let is_repelled = taints(host).any(|taint| repels(taint, &placement.tolerations));
+    host_ready(host) && !cordoned(host) && selected && !is_repelled
 }

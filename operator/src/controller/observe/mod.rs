@@ -28,6 +28,7 @@ use standby_operator_core::spec::validate::bytes;
 
 use crate::context::Context;
 use crate::k8s::host::{cordons, host_ready, is_expiring, is_in_cloud, skips_drain, zone};
+use crate::k8s::pod::{condition, container_status, has_finished, why_waiting};
 use crate::key::Key;
 
 pub use backup::task_pods;
@@ -56,14 +57,10 @@ impl FirstSeen {
         *self.0.entry(what).or_insert(now)
     }
 
-    fn over(&mut self, what: &str) {
-        self.0.remove(what);
-    }
-
     /// Since when a condition has held continuously, or `None` if it does not hold.
     fn held_since(&mut self, what: String, holds: bool, now: Micros) -> Option<Micros> {
         if !holds {
-            self.over(&what);
+            self.0.remove(&what);
         }
         holds.then(|| self.since(what, now))
     }
@@ -243,10 +240,7 @@ pub fn nodes(
 /// The image of the node's container. The cache drops the containers from a pod's spec, and copies
 /// this image into the container's status.
 fn node_image(pod: &Pod) -> Option<String> {
-    let containers = pod.status.as_ref()?.container_statuses.as_ref()?;
-    let node = containers
-        .iter()
-        .find(|container| container.name == CONTAINER)?;
+    let node = container_status(pod, CONTAINER)?;
     Some(node.image.clone()).filter(|image| !image.is_empty())
 }
 
@@ -309,11 +303,8 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         requested_bytes: requested_bytes(pvc).unwrap_or_default(),
         capacity_bytes: capacity_bytes(pvc).unwrap_or_default(),
         class: class_of(pvc).map(str::to_owned),
-        created_for_class: pvc
-            .annotations()
-            .get(names::ANNOTATION_STORAGE_CLASS)
-            .filter(|class| !class.is_empty())
-            .cloned(),
+        created_for_class: annotation(pvc, names::ANNOTATION_STORAGE_CLASS)
+            .filter(|class| !class.is_empty()),
         class_unrecorded: !pvc
             .annotations()
             .contains_key(names::ANNOTATION_STORAGE_CLASS),
@@ -358,34 +349,19 @@ fn host_facts(
     let Some(name) = name else {
         return HostFacts::Unknown;
     };
-    let not_ready = format!("away/{name}");
-    let gone = format!("gone/{name}");
-    match host {
-        None => {
-            seen.over(&not_ready);
-            HostFacts::Gone(seen.since(gone, now))
-        }
-        Some(host) if !host_ready(host) => {
-            seen.over(&gone);
-            HostFacts::NotReady(seen.since(not_ready, now))
-        }
-        Some(_) => {
-            seen.over(&not_ready);
-            seen.over(&gone);
-            HostFacts::Ready
-        }
+    let is_down = host.is_some_and(|host| !host_ready(host));
+    let not_ready = seen.held_since(format!("away/{name}"), is_down, now);
+    let gone = seen.held_since(format!("gone/{name}"), host.is_none(), now);
+    match (gone, not_ready) {
+        (Some(since), _) => HostFacts::Gone(since),
+        (None, Some(since)) => HostFacts::NotReady(since),
+        (None, None) => HostFacts::Ready,
     }
 }
 
 fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
     let uid = pod.uid().unwrap_or_default();
     let status = pod.status.as_ref();
-    let phase = status
-        .and_then(|status| status.phase.as_deref())
-        .unwrap_or("");
-    let ready = status
-        .and_then(|status| status.conditions.as_ref())
-        .is_some_and(|all| all.iter().any(|c| c.type_ == "Ready" && c.status == "True"));
     let deleting = pod.metadata.deletion_timestamp.is_some();
     PodFacts {
         ip: status
@@ -395,13 +371,13 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         secondary_ip: status.and_then(|status| Some(status.pod_ips.as_ref()?.get(1)?.ip.clone())),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
         zone: None,
-        finished: matches!(phase, "Failed" | "Succeeded"),
+        finished: has_finished(pod),
         container: container(pod),
         deleting_since: deleting.then(|| seen.since(format!("deleting/{uid}"), now)),
         sandbox_pending_since: None,
         host_ready_since: Micros(0),
         unready_since: None,
-        ready,
+        ready: condition(pod, "Ready", "True").is_some(),
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
         image: node_image(pod),
@@ -420,28 +396,10 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
 /// Kubernetes' explanation of why a pod is not running: it is unschedulable, or its container is
 /// waiting for a reason other than normal creation.
 fn waiting_reason(pod: &Pod) -> String {
-    let Some(status) = &pod.status else {
+    let parts = why_waiting(pod, CONTAINER).unwrap_or_default();
+    if parts.first() == Some(&"ContainerCreating") {
         return String::new();
-    };
-    let unschedulable = status
-        .conditions
-        .iter()
-        .flatten()
-        .find(|condition| condition.type_ == "PodScheduled" && condition.status == "False");
-    let waiting = status
-        .container_statuses
-        .iter()
-        .flatten()
-        .find(|container| container.name == CONTAINER)
-        .and_then(|container| container.state.as_ref()?.waiting.as_ref());
-    let (reason, message) = match (unschedulable, waiting) {
-        (Some(condition), _) => (condition.reason.as_deref(), condition.message.as_deref()),
-        (None, Some(waiting)) if waiting.reason.as_deref() != Some("ContainerCreating") => {
-            (waiting.reason.as_deref(), waiting.message.as_deref())
-        }
-        _ => return String::new(),
-    };
-    let parts: Vec<&str> = [reason, message].into_iter().flatten().collect();
+    }
     parts.join(": ").chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
@@ -459,13 +417,7 @@ fn sandbox_pending_since(
     now: Micros,
 ) -> Option<Micros> {
     let what = format!("sandbox/{}", pod.uid().unwrap_or_default());
-    let conditions = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.conditions.as_ref());
-    let mut conditions = conditions.into_iter().flatten();
-    let reported =
-        conditions.any(|c| c.type_ == "PodReadyToStartContainers" && c.status == "False");
+    let reported = condition(pod, "PodReadyToStartContainers", "False").is_some();
     seen.held_since(what, host == HostFacts::Ready && reported, now)
 }
 
@@ -498,12 +450,7 @@ fn termination_message(log: &str) -> String {
 }
 
 fn container(pod: &Pod) -> Container {
-    let Some(status) = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.container_statuses.as_ref())
-        .and_then(|all| all.iter().find(|status| status.name == CONTAINER))
-    else {
+    let Some(status) = container_status(pod, CONTAINER) else {
         return Container::default();
     };
     let mut facts = Container::default();

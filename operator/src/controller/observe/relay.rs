@@ -4,15 +4,15 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint};
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use kube::ResourceExt;
 use standby_operator_core::model::{HostWithoutRelay, NodeFacts, RelayAbsence, RelayFacts};
-use standby_operator_core::resources::pod::tolerates;
 use standby_operator_core::spec::relay::CONTAINER;
 
 use super::hosts::is_selected;
 use crate::k8s::cache::Caches;
-use crate::k8s::host::host_ready;
+use crate::k8s::host::{host_ready, repels, taints};
+use crate::k8s::pod::{condition, phase};
 use crate::key::Key;
 
 /// The taints that Kubernetes makes the pods of every `DaemonSet` tolerate.
@@ -133,30 +133,19 @@ fn intended_host(pod: &PodSpec) -> Option<&str> {
 
 /// Whether Kubernetes lists the pod as a ready endpoint of its Service.
 fn is_endpoint(pod: &Pod) -> bool {
-    let statuses = pod.status.iter();
-    let mut conditions = statuses.flat_map(|status| &status.conditions).flatten();
-    pod.metadata.deletion_timestamp.is_none()
-        && conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    pod.metadata.deletion_timestamp.is_none() && condition(pod, "Ready", "True").is_some()
 }
 
 fn has_started(pod: &Pod) -> bool {
-    let phase = pod
-        .status
-        .as_ref()
-        .and_then(|status| status.phase.as_deref());
-    phase.is_some_and(|phase| phase != "Pending")
+    phase(pod).is_some_and(|phase| phase != "Pending")
 }
 
 fn runs_on(template: &PodSpec, host: &Node) -> bool {
-    let tolerated = |taint: &Taint| {
-        let mut tolerations = template.tolerations.iter().flatten();
-        taint.effect == "PreferNoSchedule"
-            || ALWAYS_TOLERATED.contains(&taint.key.as_str())
-            || tolerations.any(|toleration| tolerates(toleration, taint))
-    };
-    let mut taints = host.spec.iter().flat_map(|spec| &spec.taints).flatten();
+    let tolerations = template.tolerations.as_deref().unwrap_or_default();
+    let mut taints = taints(host).filter(|taint| !ALWAYS_TOLERATED.contains(&taint.key.as_str()));
     let labels = template.node_selector.iter().flatten();
-    is_selected(host, labels, template.affinity.as_ref()) && taints.all(tolerated)
+    is_selected(host, labels, template.affinity.as_ref())
+        && !taints.any(|taint| repels(taint, tolerations))
 }
 
 #[cfg(test)]

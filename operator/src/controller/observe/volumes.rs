@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
+use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement};
 use kube::ResourceExt;
 use standby_operator_core::model::ClusterFacts;
 
-/// The label used by Kubernetes' built-in local volumes. Its value may differ from the host's name.
-const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
+use crate::k8s::host::LABEL_HOSTNAME;
 
 /// Properties of volumes and storage classes. A volume's affinity is final once the volume has been
 /// attached, but the hosts that match it change.
@@ -128,17 +127,17 @@ fn place(affinity: Option<&NodeSelector>, hosts: &[Arc<Node>]) -> Place {
 fn names_host(affinity: &NodeSelector, host: &Node) -> bool {
     let name = host.name_any();
     let hostname = host.labels().get(LABEL_HOSTNAME);
-    let of = |term: &NodeSelectorTerm| {
-        let fields = term.match_fields.iter().flatten();
-        fields
-            .chain(term.match_expressions.iter().flatten())
-            .cloned()
-            .collect::<Vec<_>>()
-    };
-    let requirements = affinity.node_selector_terms.iter().flat_map(of);
-    requirements
-        .flat_map(|one| one.values.unwrap_or_default())
-        .any(|value| value == name || Some(&value) == hostname)
+    affinity
+        .node_selector_terms
+        .iter()
+        .flat_map(|term| {
+            term.match_fields
+                .iter()
+                .chain(&term.match_expressions)
+                .flatten()
+        })
+        .flat_map(|requirement| requirement.values.iter().flatten())
+        .any(|value| *value == name || Some(value) == hostname)
 }
 
 /// The deleted host that the affinity names. `None` for a zonal volume, which can wait for a new

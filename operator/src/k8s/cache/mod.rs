@@ -32,6 +32,7 @@ use tracing::warn;
 
 use crate::http::Readiness;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
+use crate::k8s::host::LABEL_HOSTNAME;
 use crate::k8s::sanitize::ANNOTATION_OMITTED;
 use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
@@ -44,8 +45,6 @@ use watch::Watch;
 
 /// Readiness topic for the caches.
 pub const TOPIC: &str = "caches";
-/// The host label that local volumes use for node affinity.
-const LABEL_HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// The operator's watch caches.
 pub struct Caches {

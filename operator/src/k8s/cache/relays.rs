@@ -14,6 +14,7 @@ use standby_operator_core::spec::relay::CONTAINER;
 use super::stores::{NameIndex, Scoped, cluster_of};
 use super::synced::SyncTracker;
 use super::watch::Watch;
+use crate::k8s::pod::container_status;
 use crate::key::Key;
 
 /// The caches of the relays. The operator's readiness does not depend on them, because no failover
@@ -97,18 +98,7 @@ impl Relays {
 
 /// Whether a relay runs and fails its readiness probe. A lost host leaves its containers ready.
 fn is_isolated(pod: &Pod) -> bool {
-    let all = pod
-        .status
-        .iter()
-        .flat_map(|status| &status.container_statuses);
-    let mut unready = all
-        .flatten()
-        .filter(|container| container.name == CONTAINER && !container.ready);
-    pod.metadata.deletion_timestamp.is_none()
-        && unready.any(|container| {
-            container
-                .state
-                .as_ref()
-                .is_some_and(|state| state.running.is_some())
-        })
+    let relay = container_status(pod, CONTAINER).filter(|relay| !relay.ready);
+    let running = relay.and_then(|relay| relay.state.as_ref()?.running.as_ref());
+    pod.metadata.deletion_timestamp.is_none() && running.is_some()
 }

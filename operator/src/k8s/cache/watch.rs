@@ -26,7 +26,7 @@ use super::prune::Prune;
 use super::stores::Scoped;
 use super::synced::SyncTracker;
 use crate::k8s::call::describe;
-use crate::k8s::host::{cordoned, host_ready};
+use crate::k8s::host::{cordoned, host_ready, taints};
 use crate::key::Key;
 use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
 
@@ -47,8 +47,7 @@ fn scheduling_hash(host: &Node) -> u64 {
     let mut hasher = DefaultHasher::new();
     (host_ready(host), terminating, cordoned(host)).hash(&mut hasher);
     host.labels().hash(&mut hasher);
-    let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
-    for taint in taints.into_iter().flatten() {
+    for taint in taints(host) {
         (&taint.key, &taint.value, &taint.effect).hash(&mut hasher);
     }
     hasher.finish()
