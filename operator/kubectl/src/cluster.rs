@@ -83,24 +83,24 @@ pub(crate) fn members(status: &StandbyClusterStatus) -> impl Iterator<Item = &Gr
     own.chain(status.replica_groups.iter().flat_map(|group| &group.nodes))
 }
 
+/// A refusal that suggests what to do instead.
+pub(crate) fn refused(why: String, suggestion: impl Into<String>) -> Error {
+    let suggestion = Some(suggestion.into());
+    Error::Refused { why, suggestion }
+}
+
 /// The refusal of a verb that needs the primary.
 pub(crate) fn no_primary(cluster: &StandbyCluster) -> Error {
-    Error::Refused {
-        why: format!("{} has no running primary", full_name(cluster)),
-        suggestion: Some("`kubectl standby status` shows why".into()),
-    }
+    let why = format!("{} has no running primary", full_name(cluster));
+    refused(why, "`kubectl standby status` shows why")
 }
 
 /// `spec.backup`, or a refusal if it is not set.
 pub(crate) fn backup_spec(cluster: &StandbyCluster) -> Result<&Backup> {
-    cluster
-        .spec
-        .backup
-        .as_deref()
-        .ok_or_else(|| Error::Refused {
-            why: format!("{} has no backups", full_name(cluster)),
-            suggestion: Some("set spec.backup.store".into()),
-        })
+    cluster.spec.backup.as_deref().ok_or_else(|| {
+        let why = format!("{} has no backups", full_name(cluster));
+        refused(why, "set spec.backup.store")
+    })
 }
 
 /// Checks that `spec.feed.sites` lists `site`.
@@ -115,10 +115,8 @@ pub(crate) fn listed_site(cluster: &StandbyCluster, site: &str) -> Result<()> {
     } else {
         format!("spec.feed.sites lists {}", listed.join(", "))
     };
-    Err(Error::Refused {
-        why: format!("{} has no site {site:?}", full_name(cluster)),
-        suggestion: Some(suggestion),
-    })
+    let why = format!("{} has no site {site:?}", full_name(cluster));
+    Err(refused(why, suggestion))
 }
 
 /// Whether `node` is named like a pod of the cluster or of one of its replica groups.

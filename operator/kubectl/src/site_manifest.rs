@@ -10,7 +10,7 @@ use standby_api::{StandbyCluster, names};
 
 use crate::cli::{Format, SiteManifest};
 use crate::client::{ApiCall, ApiClient, with_timeout};
-use crate::cluster::{full_name, listed_site};
+use crate::cluster::{full_name, listed_site, refused};
 use crate::error::{Error, Result};
 use crate::limits;
 use crate::output::{Output, yaml};
@@ -66,10 +66,7 @@ pub(crate) async fn print<W: Write>(
 
 fn not_ready(why: String) -> Error {
     let suggestion = "try again in a moment, and check that the operator is running";
-    Error::Refused {
-        why,
-        suggestion: Some(suggestion.into()),
-    }
+    refused(why, suggestion)
 }
 
 async fn issued(api: &ApiClient, cluster: &StandbyCluster, args: &SiteManifest) -> Result<Secret> {

@@ -13,15 +13,12 @@ use standby_api::{Interface, Resources, StandbyClusterSpec};
 
 use super::groups::member_of;
 use super::invalid::{Invalid, check_memory_limit};
-use super::policy::parse_schedule;
+use super::policy::parse_occurring;
 
 const INTERVAL: RangeInclusive<SignedDuration> =
     SignedDuration::from_secs(1)..=SignedDuration::from_hours(1);
 const RETENTION: RangeInclusive<SignedDuration> =
     SignedDuration::from_hours(1)..=SignedDuration::from_hours(100 * 366 * 24);
-/// Where the search for a schedule's next date starts. The search ends with the year 5000, so this
-/// bounds it to a few cycles of the calendar.
-const SCHEDULE_SEARCH_START: jiff::civil::DateTime = jiff::civil::datetime(4940, 1, 1, 0, 0, 0, 0);
 
 /// A cluster's backups, and the data that it starts with.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -183,13 +180,8 @@ impl Checker<'_> {
         parsed
     }
 
-    /// Also refuses a date such as February 30, with which no backup would ever be due.
     fn schedule(&mut self, field: &str, schedule: &str, time_zone: &str) -> Option<Schedule> {
-        let occurs = |cron: &Cron| {
-            let next = cron.find_next_occurrence(&SCHEDULE_SEARCH_START, true);
-            next.is_ok()
-        };
-        let cron = parse_schedule(schedule).ok().filter(occurs);
+        let cron = parse_occurring(schedule).ok();
         let expected = "five fields of cron (minute hour day month weekday) for a date that occurs";
         let path = format!("{field}.schedule");
         self.require(cron.is_some(), &path, expected, schedule);

@@ -49,7 +49,7 @@ pub enum WindowError {
 pub const WINDOW_MINUTES_MAX: i64 = 10_080;
 
 /// Parses a five-field cron expression.
-pub(super) fn parse_schedule(schedule: &str) -> Result<Cron, WindowError> {
+fn parse_schedule(schedule: &str) -> Result<Cron, WindowError> {
     let parser = CronParser::builder().seconds(Seconds::Disallowed).build();
     parser
         .parse(schedule)
@@ -57,6 +57,21 @@ pub(super) fn parse_schedule(schedule: &str) -> Result<Cron, WindowError> {
             given: schedule.to_owned(),
             problem: error.to_string(),
         })
+}
+
+/// Like [`parse_schedule`], but also refuses a date such as February 30, with which the scheduled work
+/// would silently never run.
+pub(super) fn parse_occurring(schedule: &str) -> Result<Cron, WindowError> {
+    // The search ends with the year 5000, so this bounds it to a few cycles of the calendar.
+    let search_start = jiff::civil::datetime(4940, 1, 1, 0, 0, 0, 0);
+    let cron = parse_schedule(schedule)?;
+    match cron.find_next_occurrence(&search_start, true) {
+        Ok(_) => Ok(cron),
+        Err(_) => Err(WindowError::Schedule {
+            given: schedule.to_owned(),
+            problem: "that date never occurs".to_owned(),
+        }),
+    }
 }
 
 impl Window {

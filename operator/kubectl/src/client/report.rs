@@ -32,14 +32,6 @@ pub struct ReportOptions {
     pub operator_namespace: String,
 }
 
-/// The contents of a report before packing.
-pub struct Collected {
-    /// The files.
-    pub entries: Vec<Entry>,
-    /// What could not be collected.
-    pub left_out: Vec<Omission>,
-}
-
 /// Collects a report and writes its archive.
 pub async fn report(
     client: &ApiClient,
@@ -48,17 +40,23 @@ pub async fn report(
     now: Timestamp,
     file: Option<&Path>,
 ) -> Result<ReportDocument> {
-    let collected = collect(client, cluster, options, now).await;
-    let mut left_out = standard_omissions();
-    left_out.extend(collected.left_out);
+    let mut collector = Collector {
+        client,
+        cluster: cluster.name_any(),
+        namespace: cluster.namespace().unwrap_or_default(),
+        log_lines: options.log_lines,
+        entries: Vec::new(),
+        left_out: standard_omissions(),
+    };
+    collector.collect(cluster, options, now).await;
     let header = Header::of("Report", cluster);
     let stamp = now.strftime("%Y%m%dT%H%M%SZ");
     let directory = format!(
         "standby-report-{}-{}-{stamp}",
         header.namespace, header.name
     );
-    let mut document = pack::document(header, now, &collected.entries, left_out);
-    let bytes = pack::archive(&directory, &document, &collected.entries)?;
+    let mut document = pack::document(header, now, &collector.entries, collector.left_out);
+    let bytes = pack::archive(&directory, &document, &collector.entries)?;
     let path = file.map_or_else(
         || PathBuf::from(format!("{directory}.zip")),
         Path::to_path_buf,
@@ -83,47 +81,32 @@ fn save(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     file.sync_all()
 }
 
-async fn collect(
-    client: &ApiClient,
-    cluster: &StandbyCluster,
-    options: &ReportOptions,
-    now: Timestamp,
-) -> Collected {
-    let namespace = cluster.namespace().unwrap_or_default();
-    let mut collector = Collector {
-        client,
-        cluster: cluster.name_any(),
-        namespace,
-        log_lines: options.log_lines,
-        collected: Collected {
-            entries: Vec::new(),
-            left_out: Vec::new(),
-        },
-    };
-    collector.rendered(cluster, now).await;
-    collector.objects().await;
-    let pods = collector.pods().await;
-    collector.events().await;
-    collector.hosts(&pods).await;
-    for pod in &pods {
-        collector.logs(pod, "nodes").await;
-    }
-    collector.operator(&options.operator_namespace).await;
-    collector.versions().await;
-    collector.collected
-}
-
 struct Collector<'a> {
     client: &'a ApiClient,
     cluster: String,
     namespace: String,
     log_lines: i64,
-    collected: Collected,
+    entries: Vec<Entry>,
+    /// What is omitted, or could not be collected.
+    left_out: Vec<Omission>,
 }
 
 impl Collector<'_> {
+    async fn collect(&mut self, cluster: &StandbyCluster, options: &ReportOptions, now: Timestamp) {
+        self.rendered(cluster, now).await;
+        self.objects().await;
+        let pods = self.pods().await;
+        self.events().await;
+        self.hosts(&pods).await;
+        for pod in &pods {
+            self.logs(pod, "nodes").await;
+        }
+        self.operator(&options.operator_namespace).await;
+        self.versions().await;
+    }
+
     fn add(&mut self, file: impl Into<String>, what: impl Into<String>, content: String) {
-        self.collected.entries.push(Entry {
+        self.entries.push(Entry {
             file: file.into(),
             what: what.into(),
             content,
@@ -131,7 +114,7 @@ impl Collector<'_> {
     }
 
     fn omit(&mut self, what: impl Into<String>, why: &impl ToString) {
-        self.collected.left_out.push(Omission {
+        self.left_out.push(Omission {
             what: what.into(),
             why: why.to_string(),
         });
@@ -286,11 +269,7 @@ impl Collector<'_> {
             .to_owned();
         let namespace = pod["metadata"]["namespace"].as_str();
         let namespace = namespace.unwrap_or(&self.namespace).to_owned();
-        for container in pod["status"]["containerStatuses"]
-            .as_array()
-            .into_iter()
-            .flatten()
-        {
+        for container in super::items(&pod["status"]["containerStatuses"]) {
             let container_name = container["name"].as_str().unwrap_or_default();
             let restarted = container["restartCount"].as_i64().unwrap_or_default() > 0;
             for previous in [false, true].into_iter().take(1 + usize::from(restarted)) {
@@ -402,7 +381,7 @@ impl Collector<'_> {
 }
 
 fn items(list: &Value) -> Vec<Value> {
-    list["items"].as_array().cloned().unwrap_or_default()
+    super::items(&list["items"]).to_vec()
 }
 
 /// Encodes a label selector for a URL query.
@@ -453,12 +432,8 @@ fn host_summary(host: &Value) -> Value {
 }
 
 fn crd_summary(definition: &Value) -> Value {
-    let versions = definition["spec"]["versions"].as_array();
-    let versions: Vec<&Value> = versions
-        .into_iter()
-        .flatten()
-        .map(|version| &version["name"])
-        .collect();
+    let versions = super::items(&definition["spec"]["versions"]).iter();
+    let versions: Vec<&Value> = versions.map(|version| &version["name"]).collect();
     json!({
         "name": definition["metadata"]["name"],
         "created": definition["metadata"]["creationTimestamp"],

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use standby_api::StandbyCluster;
 use standby_api::backup::{ANNOTATION_BACKUP, ANNOTATION_VERIFY_BACKUP};
 
-use super::{Change, Goal};
+use super::Change;
 use crate::cluster::backup_spec;
 use crate::error::Result;
 
@@ -17,6 +17,5 @@ pub(super) fn backup(cluster: &StandbyCluster, verify: bool, at: Timestamp) -> R
         (ANNOTATION_BACKUP, "taking a base backup")
     };
     let value = at.to_string();
-    let goal = Goal::outcome(annotation, &value);
-    Ok(Change::new("backup", message.to_owned(), goal).annotate(annotation, Some(value)))
+    Ok(Change::request("backup", message.into(), annotation, value))
 }

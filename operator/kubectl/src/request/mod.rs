@@ -19,7 +19,7 @@ use serde_json::{Map, Value, json};
 use standby_api::site::Token;
 use standby_api::{Durability, NodeStatus, StandbyCluster, StandbyClusterStatus, names};
 
-use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused, members};
+use crate::cluster::{annotation_list, fenced_nodes, full_name, is_paused, members, refused};
 use crate::error::{Error, Result};
 
 pub use goal::{Goal, Progress, progress};
@@ -148,6 +148,17 @@ impl Change {
         }
     }
 
+    /// Sets `annotation`, whose outcome the operator reports.
+    fn request(
+        verb: &'static str,
+        message: String,
+        annotation: &'static str,
+        value: String,
+    ) -> Self {
+        let goal = Goal::outcome(annotation, &value);
+        Self::new(verb, message, goal).annotate(annotation, Some(value))
+    }
+
     fn annotate(mut self, name: &'static str, value: Option<String>) -> Self {
         self.annotations.insert(name, value);
         self
@@ -207,10 +218,8 @@ pub fn change(cluster: &StandbyCluster, request: &Request) -> Result<Change> {
 }
 
 fn scrub(at: Timestamp) -> Change {
-    let annotation = names::ANNOTATION_SCRUB;
-    let value = at.to_string();
-    let goal = Goal::outcome(annotation, &value);
-    Change::new("scrub", "verifying every copy".to_owned(), goal).annotate(annotation, Some(value))
+    let message = "verifying every copy".to_owned();
+    Change::request("scrub", message, names::ANNOTATION_SCRUB, at.to_string())
 }
 
 /// Derives the cluster's name from pod names, which have the form `<cluster>-<serial>`.
@@ -244,23 +253,16 @@ fn switchover(cluster: &StandbyCluster, to: Option<&str>) -> Result<Change> {
     let epoch = epoch(cluster, status)?;
     let target = to.unwrap_or(names::SWITCHOVER_ANY);
     let value = format!("{target}@{epoch}");
-    let goal = Goal::outcome(names::ANNOTATION_SWITCHOVER, &value);
     let from = status.primary.as_deref().unwrap_or("the primary");
-    let Some(node) = to else {
-        let message = format!(
-            "switching over from {from} to the best candidate (requested in epoch {epoch})"
-        );
-        return Ok(Change::new("switchover", message, goal)
-            .annotate(names::ANNOTATION_SWITCHOVER, Some(value)));
-    };
+    let successor = to.unwrap_or("the best candidate");
+    let message = format!("switching over from {from} to {successor} (requested in epoch {epoch})");
+    let mut change = Change::request("switchover", message, names::ANNOTATION_SWITCHOVER, value);
+    let Some(node) = to else { return Ok(change) };
     let row = node_status(cluster, status, node)?;
     if status.primary.as_deref() == Some(node) {
         let message = format!("{node} is already the primary");
         return Ok(Change::new("switchover", message, Goal::Nothing));
     }
-    let message = format!("switching over from {from} to {node} (requested in epoch {epoch})");
-    let mut change = Change::new("switchover", message, goal)
-        .annotate(names::ANNOTATION_SWITCHOVER, Some(value));
     if !row.promotable {
         change = change.note(format!(
             "{node} is not promotable yet ({}); the operator will catch it up or refuse",
@@ -290,10 +292,8 @@ fn fence(cluster: &StandbyCluster, nodes: &[String], stop_writes: bool) -> Resul
     if let Some(why) = &outage
         && !stop_writes
     {
-        return Err(Error::Refused {
-            why: format!("writes would stop: {why}"),
-            suggestion: Some("make another node healthy first, or pass --stop-writes".into()),
-        });
+        let suggestion = "make another node healthy first, or pass --stop-writes";
+        return Err(refused(format!("writes would stop: {why}"), suggestion));
     }
     let value = all.into_iter().collect::<Vec<_>>().join(",");
     let message = format!(
@@ -472,20 +472,15 @@ fn note_if_paused(cluster: &StandbyCluster, change: Change) -> Change {
 }
 
 fn status_of(cluster: &StandbyCluster) -> Result<&StandbyClusterStatus> {
-    cluster.status.as_ref().ok_or_else(|| Error::Refused {
-        why: format!("the operator has not reconciled {} yet", full_name(cluster)),
-        suggestion: Some(
-            "check that the operator is running, and see `kubectl standby status`".into(),
-        ),
+    cluster.status.as_ref().ok_or_else(|| {
+        let why = format!("the operator has not reconciled {} yet", full_name(cluster));
+        let suggestion = "check that the operator is running, and see `kubectl standby status`";
+        refused(why, suggestion)
     })
 }
 
 /// The cluster's status, or a refusal if it is paused or hibernated and so executes no requests.
 fn active_status<'a>(cluster: &'a StandbyCluster, what: &str) -> Result<&'a StandbyClusterStatus> {
-    let refused = |why: String, suggestion: &str| Error::Refused {
-        why,
-        suggestion: Some(suggestion.into()),
-    };
     if is_paused(cluster) {
         let why = format!("a paused cluster cannot be {what}");
         return Err(refused(why, "run `kubectl standby resume` first"));
@@ -498,13 +493,10 @@ fn active_status<'a>(cluster: &'a StandbyCluster, what: &str) -> Result<&'a Stan
 }
 
 fn epoch(cluster: &StandbyCluster, status: &StandbyClusterStatus) -> Result<i64> {
-    status.epoch.ok_or_else(|| Error::Refused {
-        why: format!(
-            "{} has no recorded view yet ({})",
-            full_name(cluster),
-            status.phase.as_deref().unwrap_or("no phase is reported")
-        ),
-        suggestion: Some("`kubectl standby why` shows what it is waiting for".into()),
+    status.epoch.ok_or_else(|| {
+        let phase = status.phase.as_deref().unwrap_or("no phase is reported");
+        let why = format!("{} has no recorded view yet ({phase})", full_name(cluster));
+        refused(why, "`kubectl standby why` shows what it is waiting for")
     })
 }
 

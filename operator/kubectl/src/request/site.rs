@@ -6,19 +6,8 @@ use standby_api::site::{self, SiteRole, SiteStatus, Token};
 
 use super::promote::{check_approval, check_confirmation};
 use super::{Approval, Change, Goal, active_status, epoch};
-use crate::cluster::{full_name, listed_site, replica_status, true_condition};
-use crate::error::{Error, Result};
-
-fn refused(why: String, suggestion: impl Into<String>) -> Error {
-    Error::Refused {
-        why,
-        suggestion: Some(suggestion.into()),
-    }
-}
-
-fn request(verb: &'static str, message: String, annotation: &'static str, value: String) -> Change {
-    Change::new(verb, message, Goal::outcome(annotation, &value)).annotate(annotation, Some(value))
-}
+use crate::cluster::{full_name, listed_site, refused, replica_status, true_condition};
+use crate::error::Result;
 
 /// The site status of a replica cluster, or a refusal.
 fn replica<'a>(cluster: &'a StandbyCluster, what: &str) -> Result<&'a SiteStatus> {
@@ -43,7 +32,7 @@ pub(super) fn demote(cluster: &StandbyCluster, to: &str) -> Result<Change> {
     let epoch = epoch(cluster, status)?;
     let message = format!("demoting this site in favor of {to} (requested in epoch {epoch})");
     let value = format!("{to}@{epoch}");
-    let change = request("demote", message, site::ANNOTATION_DEMOTE, value).note(format!(
+    let change = Change::request("demote", message, site::ANNOTATION_DEMOTE, value).note(format!(
         "writes stop until you run `kubectl standby promote-site --token TOKEN` at {to}; the token \
          appears in .status.site.token"
     ));
@@ -63,12 +52,8 @@ pub(super) fn promote(cluster: &StandbyCluster, token: &Token) -> Result<Change>
         token.last.index
     );
     let annotation = site::ANNOTATION_PROMOTE_SITE;
-    Ok(request(
-        "promote-site",
-        message,
-        annotation,
-        token.to_string(),
-    ))
+    let value = token.to_string();
+    Ok(Change::request("promote-site", message, annotation, value))
 }
 
 /// Promotes a replica cluster without the home site's cooperation.
@@ -87,7 +72,7 @@ pub(super) fn force(cluster: &StandbyCluster, approval: &Approval) -> Result<Cha
     });
     let message = "promoting this site by force; the writes that it lacks will be lost".to_owned();
     let annotation = site::ANNOTATION_FORCE_PROMOTE_SITE;
-    let mut change = request("promote-site", message, annotation, value.to_string())
+    let mut change = Change::request("promote-site", message, annotation, value.to_string())
         .note("nothing fences the old home across a partition: stop its clients first");
     if let Some(lag_ms) = replica.lag_ms {
         let seconds = lag_ms / 1_000 + 1;
@@ -119,6 +104,6 @@ pub(super) fn rejoin(cluster: &StandbyCluster, confirm: &str) -> Result<Change> 
     }
     let message = format!("discarding the volumes {}", replica.diverged.join(", "));
     let value = replica.diverged.join(",");
-    let change = request("rejoin", message, site::ANNOTATION_DISCARD_VOLUMES, value);
+    let change = Change::request("rejoin", message, site::ANNOTATION_DISCARD_VOLUMES, value);
     Ok(change.note("the writes that only these volumes hold are lost for good"))
 }

@@ -8,15 +8,12 @@ use standby_api::{ZeoEncoding, ZeoOptions, ZeoPack, ZeoRecovery};
 
 use super::InterfaceOptions;
 use crate::spec::invalid::{Invalid, check_range};
-use crate::spec::policy::{WindowError, parse_schedule};
+use crate::spec::policy::parse_occurring;
 
 const STORAGE_NAME_LENGTH: RangeInclusive<usize> = 1..=64;
 const TRANSACTION_TIMEOUT: RangeInclusive<Duration> =
     Duration::from_secs(1)..=Duration::from_hours(24);
 const KEEP_DAYS_MAX: i64 = 36_500;
-/// Where the search for a schedule's next date starts. The search ends with the year 5000, so this
-/// bounds it to a few cycles of the calendar.
-const SCHEDULE_SEARCH_START: jiff::civil::DateTime = jiff::civil::datetime(4940, 1, 1, 0, 0, 0, 0);
 
 pub(super) fn validate(given: &ZeoOptions, errors: &mut Vec<Invalid>) -> InterfaceOptions {
     let defaults = flags(&ZeoOptions::default(), errors);
@@ -96,7 +93,7 @@ fn schedule_flags(pack: &ZeoPack, errors: &mut Vec<Invalid>) -> Vec<String> {
     let Some(schedule) = &pack.schedule else {
         return Vec::new();
     };
-    if let Err(problem) = check_schedule(schedule) {
+    if let Err(problem) = parse_occurring(schedule) {
         errors.push(Invalid::PackSchedule { problem });
     }
     if errors.len() > known_errors {
@@ -107,15 +104,4 @@ fn schedule_flags(pack: &ZeoPack, errors: &mut Vec<Invalid>) -> Vec<String> {
         format!("--zeo-pack-schedule={}", fields.join(" ")),
         format!("--zeo-pack-keep-days={keep_days}"),
     ]
-}
-
-/// Also refuses a date such as February 30, with which the database would silently grow forever.
-fn check_schedule(schedule: &str) -> Result<(), WindowError> {
-    match parse_schedule(schedule)?.find_next_occurrence(&SCHEDULE_SEARCH_START, true) {
-        Ok(_) => Ok(()),
-        Err(_) => Err(WindowError::Schedule {
-            given: schedule.to_owned(),
-            problem: "that date never occurs".to_owned(),
-        }),
-    }
 }
