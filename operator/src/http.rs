@@ -47,12 +47,6 @@ impl Readiness {
     }
 }
 
-#[derive(Clone)]
-struct AppState {
-    readiness: Arc<Readiness>,
-    metrics: Arc<Metrics>,
-}
-
 /// Serves requests until `stop` is canceled.
 pub async fn serve(
     listen: SocketAddr,
@@ -98,21 +92,20 @@ async fn accept(listener: TcpListener, router: Router) -> Infallible {
 fn router(readiness: Arc<Readiness>, metrics: Arc<Metrics>) -> Router {
     Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/metrics", get(text))
-        .with_state(AppState { readiness, metrics })
+        .route("/readyz", get(ready).with_state(readiness))
+        .route("/metrics", get(text).with_state(metrics))
 }
 
-async fn ready(State(state): State<AppState>) -> (StatusCode, String) {
-    let missing = state.readiness.missing();
+async fn ready(State(readiness): State<Arc<Readiness>>) -> (StatusCode, String) {
+    let missing = readiness.missing();
     if missing.is_empty() {
         return (StatusCode::OK, "ok\n".to_owned());
     }
     (StatusCode::SERVICE_UNAVAILABLE, missing.join("\n") + "\n")
 }
 
-async fn text(State(state): State<AppState>) -> impl IntoResponse {
-    match state.metrics.text() {
+async fn text(State(metrics): State<Arc<Metrics>>) -> impl IntoResponse {
+    match metrics.text() {
         Ok(text) => {
             let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
             (StatusCode::OK, kind, text)

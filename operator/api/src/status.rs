@@ -18,7 +18,7 @@ pub use self::cluster::{CommittedStatus, NodeStatus, StandbyClusterStatus};
 pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 
 /// A node's role in a view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeRole {
     /// Accepts writes.
@@ -26,6 +26,7 @@ pub enum NodeRole {
     /// Has every acknowledged write.
     Synchronous,
     /// Replicates asynchronously.
+    #[default]
     Replica,
 }
 

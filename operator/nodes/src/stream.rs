@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::MissedTickBehavior;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, debug, info, info_span, warn};
 
 use self::pacing::Pacing;
@@ -71,7 +71,7 @@ pub struct NodeStream {
     heartbeat: Micros,
     link: Arc<Mutex<NodeLink>>,
     commands: watch::Sender<Commands>,
-    _stop: DropGuard,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl NodeStream {
@@ -106,21 +106,13 @@ impl NodeStream {
             commands: receiver,
             pacing: Pacing::default(),
         };
-        let stop = CancellationToken::new();
-        let stopped = stop.clone();
-        let run = async move {
-            tokio::select! {
-                () = task.run() => {}
-                () = stopped.cancelled() => {}
-            }
-        };
-        runtime.spawn(run.instrument(span));
+        let run = async move { task.run().await };
         Self {
             target,
             heartbeat,
             link,
             commands,
-            _stop: stop.drop_guard(),
+            _task: AbortOnDropHandle::new(runtime.spawn(run.instrument(span))),
         }
     }
 

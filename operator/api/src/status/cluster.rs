@@ -162,7 +162,7 @@ pub struct CommittedStatus {
 }
 
 /// The state of one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
     /// Name of the pod.
@@ -223,21 +223,8 @@ impl NodeStatus {
     pub fn new(name: impl Into<String>, role: NodeRole) -> Self {
         Self {
             name: name.into(),
-            volume: None,
             role,
-            host: None,
-            zone: None,
-            applied_index: None,
-            commit_index: None,
-            lag: None,
-            healthy: false,
-            reason: String::new(),
-            since: None,
-            promotable: false,
-            promotable_reason: String::new(),
-            has_holes: false,
-            slow_latency_micros: None,
-            peer_latency_micros: None,
+            ..Self::default()
         }
     }
 }

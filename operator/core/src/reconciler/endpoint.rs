@@ -127,7 +127,7 @@ pub(super) enum Publication {
 }
 
 /// Keeps the read-write slice of one family up to date, with at most one write in flight.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct EndpointPublisher {
     /// What the slice is known to contain, and when it was written.
     published: Option<(Endpoint, Micros)>,
@@ -136,24 +136,10 @@ pub(super) struct EndpointPublisher {
     accepted: Option<Endpoint>,
     /// What it means for clients if the last write is refused.
     impact: Impact,
-    retry: Retry,
+    retry: Retry<FAILOVER_RETRY_MAX_MS>,
     last_write: LastWrite,
     /// The last seen value of [`CachedSlices::lists`].
     lists: u64,
-}
-
-impl Default for EndpointPublisher {
-    fn default() -> Self {
-        Self {
-            published: None,
-            in_flight: None,
-            accepted: None,
-            impact: Impact::default(),
-            retry: Retry::up_to(FAILOVER_RETRY_MAX_MS),
-            last_write: LastWrite::default(),
-            lists: 0,
-        }
-    }
 }
 
 impl EndpointPublisher {

@@ -4,23 +4,25 @@ use standby_core::{Backoff, Micros};
 
 use super::limits::RETRY_MIN_MS;
 
-/// Holds back attempts after a failure, and remembers whether one was held back.
+/// Holds back attempts for up to `MAX_MS` after a failure, and remembers whether one was held back.
 #[derive(Clone, Debug)]
-pub(super) struct Retry {
+pub(super) struct Retry<const MAX_MS: u64> {
     backoff: Backoff,
     not_before: Micros,
     deferred: bool,
 }
 
-impl Retry {
-    pub(super) fn up_to(max_ms: u64) -> Self {
+impl<const MAX_MS: u64> Default for Retry<MAX_MS> {
+    fn default() -> Self {
         Self {
-            backoff: Backoff::from_millis(RETRY_MIN_MS, max_ms),
+            backoff: Backoff::from_millis(RETRY_MIN_MS, MAX_MS),
             not_before: Micros(0),
             deferred: false,
         }
     }
+}
 
+impl<const MAX_MS: u64> Retry<MAX_MS> {
     pub(super) fn succeeded(&mut self) {
         self.backoff.reset();
     }

@@ -142,11 +142,8 @@ pub fn group(group: &ValidatedCluster, slice_family: Family, serving: &[Target])
 #[must_use]
 pub fn feed(cluster: &ValidatedCluster, slice_family: Family, targets: &[Target]) -> EndpointSlice {
     let service = site::feed_service_name(&cluster.name);
-    let port = NamedPort {
-        name: feed::PORT_NAME,
-        number: limits::PORT_FEED,
-    };
-    slice_of(cluster, &service, port, slice_family, targets.iter())
+    let port = named_port(feed::PORT_NAME, limits::PORT_FEED);
+    slice_of(cluster, &service, &port, slice_family, targets.iter())
 }
 
 /// Builds the slice of the Service `NAME-ha`. The `draining` targets get new connections only if none
@@ -159,9 +156,9 @@ pub fn forwarding(
     draining: &[Target],
 ) -> EndpointSlice {
     let service = addresses::forwarding_service_name(&cluster.name);
-    let port = NamedPort::client(service::node_port(cluster));
+    let port = named_port(PORT_NAME_CLIENT, service::node_port(cluster));
     let slice_with =
-        |targets: &[Target]| slice_of(cluster, &service, port, slice_family, targets.iter());
+        |targets: &[Target]| slice_of(cluster, &service, &port, slice_family, targets.iter());
     let mut slice = slice_with(ready);
     let terminating = |endpoint| Endpoint {
         conditions: Some(EndpointConditions {
@@ -191,8 +188,8 @@ pub fn nodes(
     targets: &[Target],
 ) -> EndpointSlice {
     let service = addresses::nodes_service_name(&cluster.name);
-    let port = NamedPort::client(service::node_port(cluster));
-    let mut slice = slice_of(cluster, &service, port, slice_family, targets.iter());
+    let port = named_port(PORT_NAME_CLIENT, service::node_port(cluster));
+    let mut slice = slice_of(cluster, &service, &port, slice_family, targets.iter());
     // kube-proxy ignores slices with this label, so a change cannot delay that of another Service.
     let labels = slice.metadata.labels.get_or_insert_default();
     labels.insert("service.kubernetes.io/headless".to_owned(), String::new());
@@ -259,10 +256,10 @@ fn relay_slice(
     stand_ins: &[StandIn<'_>],
 ) -> EndpointSlice {
     let service = addresses::relay_name(&cluster.name);
-    let port = NamedPort::client(port);
-    let mut slice = slice_of(cluster, &service, port, slice_family, [].iter());
+    let port = named_port(PORT_NAME_CLIENT, port);
+    let mut slice = slice_of(cluster, &service, &port, slice_family, [].iter());
     let further = service::further_relay_ports(cluster);
-    let further = further.map(|(name, number)| NamedPort { name, number }.build());
+    let further = further.map(|(name, number)| named_port(name, number));
     slice.ports.get_or_insert_default().extend(further);
     let routing = cluster.relay.as_ref().map(|relay| relay.routing);
     let hint = |host: &&str| ForNode {
@@ -290,39 +287,23 @@ fn slice<'a>(
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
     let service = service::name(&cluster.prefix(), access);
-    let port = NamedPort::client(service::port(cluster, access));
-    slice_of(cluster, &service, port, slice_family, targets)
+    let port = named_port(PORT_NAME_CLIENT, service::port(cluster, access));
+    slice_of(cluster, &service, &port, slice_family, targets)
 }
 
-/// A port of a slice.
-#[derive(Clone, Copy)]
-struct NamedPort {
-    name: &'static str,
-    number: u16,
-}
-
-impl NamedPort {
-    fn client(number: u16) -> Self {
-        Self {
-            name: PORT_NAME_CLIENT,
-            number,
-        }
-    }
-
-    fn build(self) -> EndpointPort {
-        EndpointPort {
-            name: Some(self.name.to_owned()),
-            port: Some(self.number.into()),
-            protocol: Some("TCP".to_owned()),
-            ..EndpointPort::default()
-        }
+fn named_port(name: &str, number: u16) -> EndpointPort {
+    EndpointPort {
+        name: Some(name.to_owned()),
+        port: Some(number.into()),
+        protocol: Some("TCP".to_owned()),
+        ..EndpointPort::default()
     }
 }
 
 fn slice_of<'a>(
     cluster: &ValidatedCluster,
     service: &str,
-    port: NamedPort,
+    port: &EndpointPort,
     slice_family: Family,
     targets: impl Iterator<Item = &'a Target>,
 ) -> EndpointSlice {
@@ -346,7 +327,7 @@ fn slice_of<'a>(
         }
         .to_owned(),
         endpoints: Some(endpoints),
-        ports: Some(vec![port.build()]),
+        ports: Some(vec![port.clone()]),
     }
 }
 

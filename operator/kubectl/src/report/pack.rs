@@ -62,16 +62,5 @@ pub fn archive(directory: &str, document: &ReportDocument, entries: &[Entry]) ->
 
 /// Converts to a zip timestamp, which covers 1980 to 2107 and has no time zone; UTC is used.
 fn modified(time: Timestamp) -> DateTime {
-    let time = time.to_zoned(TimeZone::UTC);
-    let part = |number: i8| u8::try_from(number).unwrap_or_default();
-    let year = u16::try_from(time.year()).unwrap_or_default();
-    DateTime::from_date_and_time(
-        year,
-        part(time.month()),
-        part(time.day()),
-        part(time.hour()),
-        part(time.minute()),
-        part(time.second()),
-    )
-    .unwrap_or_default()
+    DateTime::try_from(TimeZone::UTC.to_datetime(time)).unwrap_or_default()
 }

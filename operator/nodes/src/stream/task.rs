@@ -13,7 +13,7 @@ use standby_core::Micros;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, info, info_span, warn};
 
 use super::pacing::Pacing;
@@ -40,7 +40,7 @@ pub struct TaskStream<R> {
     target: Target,
     report: Arc<Mutex<Option<R>>>,
     config: watch::Sender<Option<v1::order::Order>>,
-    _stop: DropGuard,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl<R: TaskReport> TaskStream<R> {
@@ -59,14 +59,11 @@ impl<R: TaskReport> TaskStream<R> {
             report: Arc::clone(&report),
             config: receiver,
         };
-        let stop = CancellationToken::new();
-        let run = stop.clone().run_until_cancelled_owned(task.run());
-        runtime.spawn(run.instrument(span));
         Self {
             target,
             report,
             config,
-            _stop: stop.drop_guard(),
+            _task: AbortOnDropHandle::new(runtime.spawn(task.run().instrument(span))),
         }
     }
 

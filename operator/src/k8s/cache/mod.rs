@@ -64,7 +64,6 @@ pub struct Caches {
     watermarks: ViewWatermarks,
     /// Counts relevant changes to hosts.
     hosts_version: Arc<AtomicU64>,
-    slice_lists: Arc<AtomicU64>,
     changes: broadcast::Sender<Change>,
     synced: SyncTracker,
 }
@@ -113,42 +112,30 @@ impl Caches {
         let cluster_watermarks = watermarks.clone();
         let view_watermarks = watermarks.clone();
         let hosts_version = Arc::new(AtomicU64::new(0));
-        let clusters = watch.scoped(
-            &watcher::Config::default(),
-            &Arc::default(),
-            move |o, gone| {
-                if gone {
-                    cluster_watermarks.forget(&key_of(o));
-                }
-                Some(key_of(o))
-            },
-        );
+        let clusters = watch.scoped(&watcher::Config::default(), move |o, gone| {
+            if gone {
+                cluster_watermarks.forget(&key_of(o));
+            }
+            Some(key_of(o))
+        });
         let known = clusters.clone();
-        let slice_lists: Arc<AtomicU64> = Arc::default();
         Self {
-            views: watch.scoped(
-                &watcher::Config::default(),
-                &Arc::default(),
-                move |o, gone| {
-                    let key = key_of(o);
-                    // Drop the watermark only if the cluster is gone too. Otherwise the view was
-                    // lost and is still needed.
-                    let cluster_gone = known.get(&key.namespace, &key.name).is_none();
-                    if gone && cluster_gone {
-                        view_watermarks.forget(&key);
-                    } else {
-                        raise_watermark(&view_watermarks, o);
-                    }
-                    Some(key)
-                },
-            ),
-            slices: watch.scoped(&own, &slice_lists, |slice: &EndpointSlice, _| {
-                cluster_of(slice)
+            views: watch.scoped(&watcher::Config::default(), move |o, gone| {
+                let key = key_of(o);
+                // Drop the watermark only if the cluster is gone too. Otherwise the view was
+                // lost and is still needed.
+                let cluster_gone = known.get(&key.namespace, &key.name).is_none();
+                if gone && cluster_gone {
+                    view_watermarks.forget(&key);
+                } else {
+                    raise_watermark(&view_watermarks, o);
+                }
+                Some(key)
             }),
-            slice_lists,
+            slices: watch.scoped(&own, |slice: &EndpointSlice, _| cluster_of(slice)),
             clusters,
-            pods: watch.scoped(&labeled, &Arc::default(), move |o, gone| pods.saw(o, gone)),
-            pvcs: watch.scoped(&labeled, &Arc::default(), move |o, gone| pvcs.saw(o, gone)),
+            pods: watch.scoped(&labeled, move |o, gone| pods.saw(o, gone)),
+            pvcs: watch.scoped(&labeled, move |o, gone| pvcs.saw(o, gone)),
             hosts: watch.hosts(hosts_version.clone()),
             services: services(&watch, &own, services_of.clone()),
             relays: Relays::start(&watch, &own),
@@ -207,7 +194,7 @@ impl Caches {
     /// The number of clusters.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.clusters.0.iter().map(Store::len).sum()
+        self.clusters.stores.iter().map(Store::len).sum()
     }
 
     /// A cluster in a fully synced namespace, or an error if it cannot be deserialized.
@@ -302,7 +289,7 @@ impl Caches {
     /// the API server's store was restored, so earlier writes may have been lost.
     #[must_use]
     pub fn slice_lists(&self) -> u64 {
-        self.slice_lists.load(Ordering::Acquire)
+        self.slices.lists.load(Ordering::Acquire)
     }
 
     /// Views that are being deleted.
@@ -379,7 +366,7 @@ fn services(watch: &Watch<'_>, labeled: &watcher::Config, of_groups: NameIndex) 
         synced: &SyncTracker::default(),
         ..*watch
     };
-    watch.scoped(labeled, &Arc::default(), move |service: &Service, gone| {
+    watch.scoped(labeled, move |service: &Service, gone| {
         of_groups
             .saw(service, gone)
             .or_else(|| cluster_of_service(service))

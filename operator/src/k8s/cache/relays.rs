@@ -48,10 +48,8 @@ impl Relays {
         };
         let of_relays = watcher::Config::default().labels(names::LABEL_RELAY);
         Self {
-            daemon_sets: watch.scoped(labeled, &Arc::default(), |daemon_set: &DaemonSet, _| {
-                cluster_of(daemon_set)
-            }),
-            pods: watch_pods.scoped(&of_relays, &Arc::default(), saw_pod),
+            daemon_sets: watch.scoped(labeled, |set: &DaemonSet, _| cluster_of(set)),
+            pods: watch_pods.scoped(&of_relays, saw_pod),
             pods_of,
             pods_synced,
         }

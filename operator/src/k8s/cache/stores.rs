@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use kube::runtime::reflector::{Lookup, ObjectRef, Store};
 use kube::{Resource, ResourceExt};
@@ -13,22 +14,27 @@ use crate::key::Key;
 
 /// One store per watched namespace, or a single store for all namespaces.
 #[derive(Clone)]
-pub(super) struct Scoped<K>(pub(super) Vec<Store<K>>)
+pub(super) struct Scoped<K>
 where
     K: Lookup + Clone + 'static,
-    K::DynamicType: Eq + Hash + Clone;
+    K::DynamicType: Eq + Hash + Clone,
+{
+    pub(super) stores: Vec<Store<K>>,
+    /// The number of completed lists.
+    pub(super) lists: Arc<AtomicU64>,
+}
 
 impl<K> Scoped<K>
 where
     K: Lookup<DynamicType = ()> + Clone + 'static,
 {
     pub(super) fn all(&self) -> impl Iterator<Item = Arc<K>> {
-        self.0.iter().flat_map(Store::state)
+        self.stores.iter().flat_map(Store::state)
     }
 
     pub(super) fn get(&self, namespace: &str, name: &str) -> Option<Arc<K>> {
         let wanted = ObjectRef::new(name).within(namespace);
-        self.0.iter().find_map(|store| store.get(&wanted))
+        self.stores.iter().find_map(|store| store.get(&wanted))
     }
 }
 

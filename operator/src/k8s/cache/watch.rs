@@ -162,11 +162,10 @@ pub(super) struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Watches a namespaced kind, and counts completed lists in `lists`.
+    /// Watches a namespaced kind.
     pub fn scoped<K>(
         &self,
         config: &watcher::Config,
-        lists: &Arc<AtomicU64>,
         key: impl Fn(&K, bool) -> Option<Key> + Clone + Send + Sync + 'static,
     ) -> Scoped<K>
     where
@@ -180,19 +179,20 @@ impl Watch<'_> {
                 .map(|ns| (Some(&**ns), Api::namespaced(self.client.clone(), ns)))
                 .collect()
         };
-        Scoped(
-            apis.into_iter()
-                .map(|(namespace, api)| {
-                    let key = key.clone();
-                    let lists = lists.clone();
-                    let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
-                    let listed = move || {
-                        lists.fetch_add(1, Ordering::Release);
-                    };
-                    self.run(namespace, api, config.clone(), change, listed)
-                })
-                .collect(),
-        )
+        let lists = Arc::<AtomicU64>::default();
+        let stores = apis
+            .into_iter()
+            .map(|(namespace, api)| {
+                let key = key.clone();
+                let lists = lists.clone();
+                let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
+                let listed = move || {
+                    lists.fetch_add(1, Ordering::Release);
+                };
+                self.run(namespace, api, config.clone(), change, listed)
+            })
+            .collect();
+        Scoped { stores, lists }
     }
 
     /// Watches hosts. They update often, so only changes to readiness or scheduling are reported.

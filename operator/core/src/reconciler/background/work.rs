@@ -13,7 +13,7 @@ use crate::reconciler::spec::ActiveSpec;
 #[derive(Clone, Debug)]
 pub struct BackgroundWork<A = PlannedAction> {
     running: bool,
-    retry: Retry,
+    retry: Retry<RETRY_MAX_MS>,
     /// The executed actions that plans repeat while the caches lag, and until when that is assumed.
     executed: Vec<(A, Micros)>,
 }
@@ -22,7 +22,7 @@ impl<A> Default for BackgroundWork<A> {
     fn default() -> Self {
         Self {
             running: false,
-            retry: Retry::up_to(RETRY_MAX_MS),
+            retry: Retry::default(),
             executed: Vec::new(),
         }
     }

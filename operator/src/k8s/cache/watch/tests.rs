@@ -116,16 +116,13 @@ async fn relist_is_counted() {
     });
     let all_synced = Fixture::with(client);
     let mut updates = all_synced.changes.subscribe();
-    let lists = Arc::<AtomicU64>::default();
-    let _pods = all_synced
+    let cached = all_synced
         .watch()
-        .scoped(&watcher::Config::default(), &lists, |pod: &Pod, _| {
-            cluster_of(pod)
-        });
+        .scoped(&watcher::Config::default(), |pod: &Pod, _| cluster_of(pod));
     for count in 1..=2 {
         // Sent after the list has been counted.
         assert_eq!(updates.recv().await, Ok(Change::Everything));
-        assert_eq!(lists.load(Ordering::Acquire), count);
+        assert_eq!(cached.lists.load(Ordering::Acquire), count);
     }
 }
 
@@ -148,11 +145,11 @@ async fn deletion_is_reported_only_for_objects_of_a_cluster() {
     });
     let all_synced = Fixture::with(client);
     let mut updates = all_synced.changes.subscribe();
-    let _pods = all_synced.watch().scoped(
-        &watcher::Config::default(),
-        &Arc::default(),
-        |pod: &Pod, _| cluster_of(pod).filter(|key| key.name == "db"),
-    );
+    let _pods = all_synced
+        .watch()
+        .scoped(&watcher::Config::default(), |pod: &Pod, _| {
+            cluster_of(pod).filter(|key| key.name == "db")
+        });
     assert_eq!(updates.recv().await, Ok(Change::Everything));
     assert_eq!(
         updates.recv().await,
