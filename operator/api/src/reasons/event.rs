@@ -180,51 +180,7 @@ impl EventReason {
             | Self::Retained
             | Self::SourceThawed
             | Self::Hibernating => &[Normal],
-            Self::Failover
-            | Self::Suspicion
-            | Self::PendingStandbyDropped
-            | Self::ActionNeeded
-            | Self::WaitingForHost
-            | Self::ApiServerSlow
-            | Self::NoCpuRequest
-            | Self::ViewRecovered
-            | Self::DataLossAccepted
-            | Self::FailoverThrottled
-            | Self::RequestRefused
-            | Self::Paused
-            | Self::PrimaryRefused
-            | Self::VolumeTerminating
-            | Self::CannotExpand
-            | Self::NameTaken
-            | Self::SecretLeftOver
-            | Self::ServiceChanged
-            | Self::ObjectRefused
-            | Self::RolloutStopped
-            | Self::PodStuckStarting
-            | Self::PodStuckTerminating
-            | Self::ForeignVolume
-            | Self::UnsupportedImage
-            | Self::InterfaceMismatch
-            | Self::CommandRefused
-            | Self::GroupOutOfSync
-            | Self::SiteSuperseded
-            | Self::SiteCertificateExpiring
-            | Self::CertificateExpiring
-            | Self::CertificateExpired
-            | Self::BackupFailing
-            | Self::ArchiveGap
-            | Self::ArchiveDamaged
-            | Self::VerificationFailed
-            | Self::VerificationVolumeRetained
-            | Self::BackupVolumeNotRetained
-            | Self::EarlierArchive
-            | Self::RestoreFailed
-            | Self::SourceFrozen
-            | Self::NodeSlow
-            | Self::DataDamaged
-            | Self::HashMismatch
-            | Self::VolumeReplacementBlocked
-            | Self::Invalid => &[Warning],
+            _ => &[Warning],
         }
     }
 
