@@ -1,8 +1,4 @@
 //! The move from a running etcd: `spec.bootstrap.etcd`, `status.mirror` and the cutover request.
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
 
 use std::fmt;
 

@@ -1,10 +1,5 @@
 //! Background verification of the stored data: `spec.scrub` and `status.scrubs`.
 
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
-
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::KubeSchema;

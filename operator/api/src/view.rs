@@ -4,11 +4,6 @@
 //! The rules of [`standby_core::View`] (V1, V3, V4, V10) are repeated in CEL so that the API server
 //! enforces them on every client, including the operator. [`check_change`] is the Rust equivalent
 //! of the CEL; a property test checks that the two agree.
-
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
 #![allow(
     clippy::duplicated_attributes,
     reason = "printer columns of the same type are not duplicates"

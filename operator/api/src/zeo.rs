@@ -1,10 +1,5 @@
 //! `spec.zeo`: the settings of the ZEO interface.
 
-#![allow(
-    clippy::doc_markdown,
-    reason = "kubectl explain shows these comments as plain text"
-)]
-
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -14,9 +14,7 @@ use crate::rules::site::own_nodes;
 /// One node's part in the feed. A node that has one keeps its feed port open.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeedConfig {
-    /// The node never takes over, and gets its views only through the feed (V12).
-    pub never_promoted: bool,
-    /// Where such a node replicates from, most preferred first.
+    /// Where a node that never takes over (V12) replicates from, most preferred first.
     pub sources: Vec<Source>,
     /// The endpoints of another site, to replicate from after `sources`.
     pub upstream: Vec<String>,
@@ -104,7 +102,6 @@ fn for_site(observation: &Observation, name: &str, never_promoted: bool) -> Feed
         may_take_over: false,
     });
     FeedConfig {
-        never_promoted,
         sources: Vec::new(),
         upstream: endpoints(never_promoted && sites.is_replica()),
         announce_to: endpoints(

@@ -20,8 +20,6 @@ use crate::model::{NodeFacts, NodeReport, NodeRole};
 pub struct CandidateVerdict {
     /// The pod name.
     pub name: String,
-    /// The node's identity, if its volume is known.
-    pub node: Option<NodeId>,
     /// The node could be promoted.
     pub promotable: bool,
     /// A one-line reason for the verdict.
@@ -160,13 +158,12 @@ pub(crate) fn rollback_evidence(
 /// A verdict for every node, ordered by name.
 pub(crate) fn verdicts(ctx: Context<'_>) -> Vec<CandidateVerdict> {
     let verdict = |(name, facts): (&String, &NodeFacts)| {
-        let (node, outcome) = match ctx.observation.view() {
+        let outcome = match ctx.observation.view() {
             Some(view) => evaluate(ctx, view, name, facts),
-            None => (None, Err("no view is recorded yet".into())),
+            None => Err("no view is recorded yet".into()),
         };
         CandidateVerdict {
             name: name.clone(),
-            node,
             promotable: outcome.is_ok(),
             why: outcome.unwrap_or_else(|why| why),
         }
@@ -174,13 +171,13 @@ pub(crate) fn verdicts(ctx: Context<'_>) -> Vec<CandidateVerdict> {
     ctx.observation.nodes.iter().map(verdict).collect()
 }
 
-/// A node's identity, and why it can (`Ok`) or cannot (`Err`) be promoted.
+/// Why a node can (`Ok`) or cannot (`Err`) be promoted.
 fn evaluate(
     ctx: Context<'_>,
     view: &View,
     name: &str,
     facts: &NodeFacts,
-) -> (Option<NodeId>, Result<String, String>) {
+) -> Result<String, String> {
     let recorded = view.complete.iter().find(|node| node.name == name);
     let Some(report) = facts.live() else {
         let why = match &facts.pod {
@@ -189,9 +186,9 @@ fn evaluate(
             }
             _ => no_report_reason(facts),
         };
-        return (recorded.cloned(), Err(why));
+        return Err(why);
     };
-    let outcome = if !view.complete.contains(&report.node) {
+    if !view.complete.contains(&report.node) {
         Err(match recorded {
             Some(recorded) => format!(
                 "it runs on volume {}, but the volume with every acknowledged write was {}",
@@ -221,6 +218,5 @@ fn evaluate(
             "it has every acknowledged write (complete in epoch {}){caveat}",
             view.epoch
         ))
-    };
-    (Some(report.node.clone()), outcome)
+    }
 }
