@@ -14,6 +14,7 @@ use standby_operator_core::spec::relay::CONTAINER;
 use super::stores::{NameIndex, Scoped, cluster_of};
 use super::synced::SyncTracker;
 use super::watch::Watch;
+use crate::k8s::pod::container_status;
 use crate::key::Key;
 
 /// The caches of the relays. The operator's readiness does not depend on them, because no failover
@@ -47,10 +48,8 @@ impl Relays {
         };
         let of_relays = watcher::Config::default().labels(names::LABEL_RELAY);
         Self {
-            daemon_sets: watch.scoped(labeled, &Arc::default(), |daemon_set: &DaemonSet, _| {
-                cluster_of(daemon_set)
-            }),
-            pods: watch_pods.scoped(&of_relays, &Arc::default(), saw_pod),
+            daemon_sets: watch.scoped(labeled, |set: &DaemonSet, _| cluster_of(set)),
+            pods: watch_pods.scoped(&of_relays, saw_pod),
             pods_of,
             pods_synced,
         }
@@ -97,18 +96,7 @@ impl Relays {
 
 /// Whether a relay runs and fails its readiness probe. A lost host leaves its containers ready.
 fn is_isolated(pod: &Pod) -> bool {
-    let all = pod
-        .status
-        .iter()
-        .flat_map(|status| &status.container_statuses);
-    let mut unready = all
-        .flatten()
-        .filter(|container| container.name == CONTAINER && !container.ready);
-    pod.metadata.deletion_timestamp.is_none()
-        && unready.any(|container| {
-            container
-                .state
-                .as_ref()
-                .is_some_and(|state| state.running.is_some())
-        })
+    let relay = container_status(pod, CONTAINER).filter(|relay| !relay.ready);
+    let running = relay.and_then(|relay| relay.state.as_ref()?.running.as_ref());
+    pod.metadata.deletion_timestamp.is_none() && running.is_some()
 }

@@ -26,7 +26,7 @@ use super::prune::Prune;
 use super::stores::Scoped;
 use super::synced::SyncTracker;
 use crate::k8s::call::describe;
-use crate::k8s::host::{cordoned, host_ready};
+use crate::k8s::host::{cordoned, host_ready, taints};
 use crate::key::Key;
 use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
 
@@ -47,8 +47,7 @@ fn scheduling_hash(host: &Node) -> u64 {
     let mut hasher = DefaultHasher::new();
     (host_ready(host), terminating, cordoned(host)).hash(&mut hasher);
     host.labels().hash(&mut hasher);
-    let taints = host.spec.as_ref().and_then(|spec| spec.taints.as_ref());
-    for taint in taints.into_iter().flatten() {
+    for taint in taints(host) {
         (&taint.key, &taint.value, &taint.effect).hash(&mut hasher);
     }
     hasher.finish()
@@ -163,11 +162,10 @@ pub(super) struct Watch<'a> {
 }
 
 impl Watch<'_> {
-    /// Watches a namespaced kind, and counts completed lists in `lists`.
+    /// Watches a namespaced kind.
     pub fn scoped<K>(
         &self,
         config: &watcher::Config,
-        lists: &Arc<AtomicU64>,
         key: impl Fn(&K, bool) -> Option<Key> + Clone + Send + Sync + 'static,
     ) -> Scoped<K>
     where
@@ -181,19 +179,20 @@ impl Watch<'_> {
                 .map(|ns| (Some(&**ns), Api::namespaced(self.client.clone(), ns)))
                 .collect()
         };
-        Scoped(
-            apis.into_iter()
-                .map(|(namespace, api)| {
-                    let key = key.clone();
-                    let lists = lists.clone();
-                    let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
-                    let listed = move || {
-                        lists.fetch_add(1, Ordering::Release);
-                    };
-                    self.run(namespace, api, config.clone(), change, listed)
-                })
-                .collect(),
-        )
+        let lists = Arc::<AtomicU64>::default();
+        let stores = apis
+            .into_iter()
+            .map(|(namespace, api)| {
+                let key = key.clone();
+                let lists = lists.clone();
+                let change = move |object: &K, gone| key(object, gone).map(Change::Cluster);
+                let listed = move || {
+                    lists.fetch_add(1, Ordering::Release);
+                };
+                self.run(namespace, api, config.clone(), change, listed)
+            })
+            .collect();
+        Scoped { stores, lists }
     }
 
     /// Watches hosts. They update often, so only changes to readiness or scheduling are reported.
