@@ -29,6 +29,8 @@ pub struct UserList {
     pub epoch: Option<Epoch>,
     /// The users.
     pub users: Vec<User>,
+    /// Whether clients may have certificates of another CA.
+    pub has_other_clients: bool,
 }
 
 /// Whether the list is in effect.

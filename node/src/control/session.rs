@@ -255,6 +255,7 @@ fn take_users(push: &mut v1::PushView) -> Option<UserList> {
         id: list.id,
         epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
         users: users.collect(),
+        has_other_clients: list.has_other_clients,
     })
 }
 

@@ -44,6 +44,12 @@ impl<R: Replication<Outcome>> Node<R> {
         // A node that has missed a push must not bring back a user that another primary has removed.
         let may_apply = role.role == Role::Primary && list.epoch == Some(role.epoch);
         let mut status = UsersStatus::default();
+        if self.would_lock_out(list) {
+            let why = "enabling auth would lock out the clients of tls.clientCASecret; \
+                       give them users, and run `etcdctl auth enable`";
+            status.failure = Some(why.to_owned());
+            return status;
+        }
         if may_apply && !self.missing_changes(list).is_empty() {
             let applied = self.apply_users(list).await;
             status.failure = applied.err().map(|error| error.to_string());
@@ -57,6 +63,14 @@ impl<R: Replication<Outcome>> Node<R> {
             status.applied = list.id;
         }
         status
+    }
+
+    /// Whether the list would enable auth on a store that clients without a user may be using.
+    fn would_lock_out(&self, list: &UserList) -> bool {
+        let enables = |change: &Change| matches!(change, Change::Enable(_));
+        list.has_other_clients
+            && self.view().current_revision() > 1
+            && self.missing_changes(list).iter().any(enables)
     }
 
     fn missing_changes(&self, list: &UserList) -> Vec<Change> {

@@ -14,7 +14,12 @@ async fn declare(cluster: &mut LoopbackCluster, id: u64, names: &[&str]) {
         ..v1::User::default()
     });
     let users = users.collect();
-    let pushed = cluster.set_users(v1::UserList { id, users }).await;
+    let list = v1::UserList {
+        id,
+        users,
+        has_other_clients: false,
+    };
+    let pushed = cluster.set_users(list).await;
     pushed.expect("push the list");
 }
 

@@ -24,6 +24,8 @@ pub struct Users {
     pub id: u64,
     /// The users. `read_write` includes the prefix of a kube-apiserver.
     pub list: Vec<EtcdUser>,
+    /// Whether `tls.clientCASecret` is set.
+    pub has_other_clients: bool,
 }
 
 pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Option<Arc<Users>> {
@@ -77,5 +79,9 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
     }
     let digest = Sha256::digest(json);
     let id = u64::from_be_bytes(*digest.first_chunk().expect("a digest has 32 bytes")) | 1;
-    Some(Arc::new(Users { id, list }))
+    Some(Arc::new(Users {
+        id,
+        list,
+        has_other_clients: spec.tls.client_ca_secret.is_some(),
+    }))
 }

@@ -50,7 +50,11 @@ fn the_warning_has_the_most_urgent_reason_and_every_cause() {
 fn users_that_the_primary_cannot_apply_make_the_cluster_unready() {
     let mut observation = observed(Some(healthy_view()));
     let list = Vec::new();
-    observation.cluster.desired.users = Some(Arc::new(Users { id: 3, list }));
+    observation.cluster.desired.users = Some(Arc::new(Users {
+        id: 3,
+        list,
+        has_other_clients: false,
+    }));
     let full = UsersReport {
         applied: 0,
         failure: Some("the disk is full".into()),

@@ -116,6 +116,7 @@ fn user_list(users: &Users) -> v1::UserList {
     v1::UserList {
         id: users.id,
         users: list.collect(),
+        has_other_clients: users.has_other_clients,
     }
 }
 

@@ -40,6 +40,7 @@ impl Fixture {
             id: 7,
             epoch: Some(self.node.role().epoch),
             users: users.collect(),
+            has_other_clients: false,
         };
         self.node.guard().declared_users().set(Some(list.clone()));
         list
@@ -98,6 +99,23 @@ async fn a_user_with_a_password_is_neither_taken_over_nor_opened_by_an_old_certi
     assert_eq!(f.put_by("kube", "kube/1").await, Ok(()));
     let login = Request::new(AuthenticateRequest { name, password });
     auth.authenticate(login).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_first_user_does_not_lock_out_the_clients_of_another_ca() {
+    for is_in_use in [true, false] {
+        let f = Fixture::new();
+        let write = async || f.kv().put(Request::new(put("key", "v"))).await.is_ok();
+        if is_in_use {
+            assert!(write().await);
+        }
+        let mut list = f.push_users(&["shop"]);
+        list.has_other_clients = true;
+        let status = f.node.maintain_users(&list).await;
+        assert_eq!(status.failure.is_some(), is_in_use);
+        assert_eq!(status.applied == list.id, !is_in_use);
+        assert_eq!(write().await, is_in_use);
+    }
 }
 
 #[tokio::test]

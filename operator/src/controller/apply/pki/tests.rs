@@ -175,7 +175,11 @@ async fn only_a_list_deletes_the_secrets_of_removed_users_and_no_foreign_one() {
     assert_eq!(names_in(&store).len(), 4);
 
     let list = serde_json::from_value(json!([{"name": "kept"}, {"name": "new"}])).expect("users");
-    cluster.users = Some(Arc::new(Users { id: 1, list }));
+    cluster.users = Some(Arc::new(Users {
+        id: 1,
+        list,
+        has_other_clients: false,
+    }));
     track_users(&context, &cluster).await.expect("no error");
     let left = ["secrets/db-user-kept", "secrets/db-user-taken"];
     assert_eq!(names_in(&store)[1..], left);
@@ -188,7 +192,11 @@ async fn only_a_list_deletes_the_secrets_of_removed_users_and_no_foreign_one() {
 async fn a_user_gets_its_first_certificate_only_once_the_store_has_it() {
     let mut cluster = cluster();
     let list = serde_json::from_value(json!([{"name": "new"}, {"name": "old"}])).expect("users");
-    cluster.users = Some(Arc::new(Users { id: 1, list }));
+    cluster.users = Some(Arc::new(Users {
+        id: 1,
+        list,
+        has_other_clients: false,
+    }));
     let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
     let (context, store) = storing_context(&[("secrets/db-user-old", labeled("db"))]);
     for (has_users, expected) in [(false, 1), (true, 2)] {
