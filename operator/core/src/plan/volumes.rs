@@ -6,8 +6,20 @@ use standby_core::Micros;
 use super::planner::Planner;
 use crate::health::connectivity::primary_reaches;
 use crate::health::disk;
-use crate::model::{Action, NodeFacts, PvcFacts};
+use crate::model::{Action, NodeFacts, Observation, PvcFacts};
 use crate::rules::{rollout, volume_discard};
+
+/// Whether the node's disk is full or hung, and the node is not worth keeping. Beside a full primary, a
+/// full node has every write, so it stays while another node is down.
+fn has_useless_disk(observation: &Observation, name: &str) -> bool {
+    let is_full = |name: &str| (observation.live_by_name(name)).is_some_and(|node| node.disk_full);
+    let runs = |facts: &NodeFacts| facts.live().is_some() && facts.active_pod().is_some();
+    let is_down = |other: &String| !observation.node(other).is_some_and(runs);
+    let is_worth_keeping = is_full(name)
+        && (observation.view()).is_some_and(|view| is_full(&view.primary.name))
+        && observation.cluster.wanted.iter().any(is_down);
+    disk::is_full_or_hung(observation, name) && !is_worth_keeping
+}
 
 impl Planner<'_> {
     /// Whether the node's volume may hold the only copy of an acknowledged write.
@@ -115,7 +127,7 @@ impl Planner<'_> {
         let host_is_dead = facts.host_downtime(self.ctx.now) > Micros(0) && facts.live().is_none();
         let skips_wait = is_unused
             || (host_is_dead && self.check_may_discard(name).is_ok())
-            || (disk::is_full_or_hung(observation, name) && may_discard_volumes);
+            || (has_useless_disk(observation, name) && may_discard_volumes);
         if !skips_wait && let Err(blocker) = rollout::check_may_disrupt(observation, name) {
             let message = format!("{name}: {problem}; waiting for {blocker}");
             self.plan.emit(EventReason::VolumeTerminating, message);

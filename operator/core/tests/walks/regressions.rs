@@ -391,3 +391,14 @@ fn volumes_move_beside_a_second_standby_that_an_invalid_spec_asked_for() {
     ];
     assert_passes(3, &[], &events);
 }
+
+#[test]
+fn a_full_node_with_a_deleted_pvc_stays_beside_a_full_primary_while_another_is_down() {
+    let events = [
+        (Change(ScaleUp), 1),
+        (Fault(FollowerHostsExpire), 23),
+        (Fault(Drain(Replica)), 0),
+        (Fault(AllDisksFull), 0),
+    ];
+    assert_passes(4, &[LocalVolumes], &events);
+}
