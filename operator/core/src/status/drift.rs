@@ -22,7 +22,10 @@ const FIELDS: [(Comparison, &str); 9] = [
     (leaving_node, "instances"),
     (small_volume, "storage.size"),
     (other_class, "storage.storageClassName"),
-    (refused_object, "networkPolicy services tls.extraNames"),
+    (
+        refused_object,
+        "inheritedMetadata networkPolicy services tls.extraNames",
+    ),
     (
         next_step,
         "deletionProtection formatLevel storage.deletionPolicy storage.maxSize",
