@@ -15,7 +15,6 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 use standby_interface::SiteSecrets;
-pub use standby_interface::tls::NODE_IDENTITY;
 use standby_interface::tls::{
     ClientVerifier, Guarded, Origin, PemError, PemFile, Roots, ServerVerifier, Trust, certificate,
 };

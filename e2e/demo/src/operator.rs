@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use standby_api::{StandbyCluster, StandbyClusterStatus, StandbyView, check_change};
-use standby_control::{OPERATOR_IDENTITY, v1};
+use standby_control::v1;
 use standby_core::Micros;
+use standby_core::identity;
 use standby_operator_core::model::BackupFacts;
 use standby_operator_core::model::cluster_facts;
 use standby_operator_core::reconciler::limits::REAPPLY_INTERVAL_MS;
@@ -75,7 +76,7 @@ impl Operator {
         }
         let cluster = reconciler.spec().cluster().context("no spec")?.clone();
         let kubelet = Kubelet::new(&cluster, interface, binary)?;
-        let identity = kubelet.certificates.for_node(OPERATOR_IDENTITY)?;
+        let identity = kubelet.certificates.for_node(identity::OPERATOR)?;
         let read = |name| std::fs::read(identity.join(name));
         let tls = OperatorTls::new(read("tls.crt")?, read("tls.key")?, read("ca.crt")?);
         Ok(Self {

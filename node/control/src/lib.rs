@@ -13,14 +13,6 @@ pub mod session;
 
 pub use convert::ConvertError;
 
-/// The DNS name in the operator's client certificate. The control port admits no other client.
-pub const OPERATOR_IDENTITY: &str = "operator.standby.dev";
-/// The server name that another site asks the feed port for. It selects `feed.crt`, `feed.key` and
-/// `feed-ca.crt` in `--tls-dir`.
-pub const FEED_IDENTITY: &str = "feed.standby.dev";
-/// Follows the site's name in the DNS name of a site's certificate, which opens only the feed port.
-pub const SITE_IDENTITY_SUFFIX: &str = ".feed.standby.dev";
-
 /// The port a node serves clients on.
 pub const CLIENT_PORT: u16 = 2379;
 /// The port on which the primary serves ZEO clients for reading and writing.

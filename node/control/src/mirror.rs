@@ -2,9 +2,6 @@
 
 pub use crate::archive::{INVALID_CONFIGURATION, SOURCE_UNREACHABLE};
 
-/// The DNS name in a mirror's certificate. A node's control port takes only mirrored data from it.
-pub const IDENTITY: &str = "mirror.standby.dev";
-
 /// The source rejects the credentials, or one side does not trust the other's certificate.
 pub const SOURCE_ACCESS_DENIED: &str = "SourceAccessDenied";
 /// The source has compacted revisions that were not copied yet.

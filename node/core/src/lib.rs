@@ -16,6 +16,7 @@ pub mod detect;
 pub mod entry;
 pub mod feed;
 pub mod forward;
+pub mod identity;
 pub mod ids;
 pub mod input;
 mod latency;

@@ -21,4 +21,4 @@ pub use remedy::{handshake_remedy, log_failed_handshake};
 pub use roots::{Origin, Roots};
 pub use server::ServerVerifier;
 pub use trust::{Guarded, Trust};
-pub use verifier::{CONTROL_IDENTITIES, ClientVerifier, NODE_IDENTITY};
+pub use verifier::ClientVerifier;

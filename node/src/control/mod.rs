@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use standby_control::OPERATOR_IDENTITY;
+use standby_core::identity;
 use standby_interface::{Slot, Slots, accept, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -120,14 +120,14 @@ async fn serve_one(
         drop(handshake);
         return run_session(slots, session.respond(stream)).await;
     };
-    let admitted = [OPERATOR_IDENTITY, standby_control::mirror::IDENTITY];
+    let admitted = [identity::OPERATOR, identity::MIRROR];
     let eviction = handshake.eviction();
     let authenticated = eviction
         .run_until_cancelled(tls.accept_mutual(stream, &admitted))
         .await;
     drop(handshake);
     match authenticated {
-        Some(Ok((stream, names))) if names.iter().any(|name| name == OPERATOR_IDENTITY) => {
+        Some(Ok((stream, names))) if names.iter().any(|name| name == identity::OPERATOR) => {
             run_session(slots, session.respond(stream)).await;
         }
         Some(Ok((stream, _))) => run_session(slots, session.respond_to_mirror(stream)).await,

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use rustls::{AlertDescription as Alert, CertificateError};
 use rustls_pki_types::ServerName;
-use standby_control::FEED_IDENTITY;
 use standby_core::feed::limits::DIAL_TIMEOUT;
 use standby_core::feed::{Failure, FailureKind, Source, SourceKind};
+use standby_core::identity;
 use standby_interface::tls::PemError;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -72,7 +72,7 @@ pub(super) async fn connect_as_site(
     source: &Source,
     credential: SiteCredential,
 ) -> Result<Stream, Failure> {
-    let name = ServerName::try_from(FEED_IDENTITY).expect("a valid DNS name");
+    let name = ServerName::try_from(identity::FEED).expect("a valid DNS name");
     let connector = TlsConnector::from(credential.config);
     let connected = connector.connect(name, dial(source).await?).await;
     let stream = connected.map_err(|error| classify(source, &error))?;

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use standby_core::identity;
 use standby_interface::{Slot, Slots, accept, rate_limited};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
@@ -12,7 +13,6 @@ use super::network::Accept;
 use super::{PeerContext, connection};
 use crate::limits::{HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
 use crate::pressure::Endpoints;
-use crate::tls::NODE_IDENTITY;
 
 /// Accepts connections until `shutdown`.
 pub async fn run<O: Send + 'static, A: Accept>(
@@ -53,7 +53,7 @@ async fn serve<O, S>(
     };
     let eviction = handshake.eviction();
     let authenticated = eviction
-        .run_until_cancelled(tls.accept_mutual(stream, &[NODE_IDENTITY]))
+        .run_until_cancelled(tls.accept_mutual(stream, &[identity::NODE]))
         .await;
     drop(handshake);
     match authenticated {

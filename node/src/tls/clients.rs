@@ -14,6 +14,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, UnixTime};
+use standby_core::identity;
 use standby_interface::tls::{
     ClientVerifier, PemError, PemFile, ServerConfigs, Trust, certificate,
 };
@@ -23,9 +24,6 @@ use crate::config::{ClientTls, ClientTlsOptions, Config};
 use crate::limits::{EXPIRED_CA_WARNING_EVERY_MS, TLS_POLL_MS, TLS_SESSIONS_MS};
 
 use files::Files;
-
-/// How a DNS name in a declared user's certificate ends. It only takes access away, so any CA may use it.
-const DECLARED_USER_SUFFIX: &str = ".user.standby.dev";
 
 /// A list of ALPN protocol names.
 type Alpn = &'static [&'static [u8]];
@@ -161,7 +159,7 @@ impl ClientPortTls {
         let leaf = chain.first().filter(|_| names_user);
         let names = leaf.and_then(|leaf| certificate::dns_names(leaf).ok());
         ClientIdentity {
-            is_declared: (names.iter().flatten()).any(|name| name.ends_with(DECLARED_USER_SUFFIX)),
+            is_declared: (names.iter().flatten()).any(|name| name.ends_with(identity::USER_SUFFIX)),
             common_name: leaf.and_then(|leaf| certificate::common_name(leaf)),
             is_node: loaded
                 .verifier

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
-use standby_control::{FEED_IDENTITY, SITE_IDENTITY_SUFFIX};
+use standby_core::identity;
 use standby_interface::tls::{PemError, certificate};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::{
-    Accepted, Directory, NODE_IDENTITY, Server, Tls, TlsError, chain_of, client_config, names_of,
-    server,
+    Accepted, Directory, Server, Tls, TlsError, chain_of, client_config, names_of, server,
 };
 
 pub(super) const CA_FILE: &str = "feed-ca.crt";
@@ -30,7 +29,7 @@ pub struct CertifiedSite {
 /// The credential with which this site subscribes to another.
 #[derive(Debug)]
 pub struct SiteCredential {
-    /// The configuration for dialing [`FEED_IDENTITY`].
+    /// The configuration for dialing [`identity::FEED`].
     pub config: Arc<ClientConfig>,
     /// When the certificate expires, in seconds since 1970.
     pub expires_unix: i64,
@@ -78,21 +77,21 @@ impl Tls {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
         let hello = hello.map_err(TlsError::Handshake)?;
         let configs = self.configs();
-        let from_site = hello.client_hello().server_name() == Some(FEED_IDENTITY);
+        let from_site = hello.client_hello().server_name() == Some(identity::FEED);
         let for_sites = configs.sites.as_ref().filter(|_| from_site);
         let accepted = hello.into_stream(Arc::clone(&for_sites.unwrap_or(&configs.mutual).config));
         let stream = accepted.await.map_err(TlsError::Handshake)?;
         let chain = chain_of(&stream);
         let names = names_of(&chain)?;
         if for_sites.is_none() {
-            if names.iter().any(|name| name == NODE_IDENTITY) {
+            if names.iter().any(|name| name == identity::NODE) {
                 return Ok((self.cluster_trust.guard(stream, chain), None));
             }
-            let needs = NODE_IDENTITY;
+            let needs = identity::NODE;
             return Err(TlsError::WrongIdentity { needs, names });
         }
         let mut sites = names.iter();
-        let Some(name) = sites.find_map(|name| name.strip_suffix(SITE_IDENTITY_SUFFIX)) else {
+        let Some(name) = sites.find_map(|name| name.strip_suffix(identity::SITE_SUFFIX)) else {
             let needs = "SITE.feed.standby.dev";
             return Err(TlsError::WrongIdentity { needs, names });
         };

@@ -12,13 +12,10 @@ use rustls::{ClientConfig, ConfigBuilder, RootCertStore};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use standby_control::session::PROTOCOL;
-use standby_control::{FEED_IDENTITY, OPERATOR_IDENTITY, SITE_IDENTITY_SUFFIX};
+use standby_core::identity;
 use tonic::transport::{Certificate, ClientTlsConfig, Identity};
 
 use crate::ca::{Ca, Pair};
-
-/// The DNS name that marks a node's certificate.
-const NODE_IDENTITY: &str = "node.standby.dev";
 
 /// Whether a certificate is valid today.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +40,7 @@ impl Certificates {
     pub fn make() -> anyhow::Result<Self> {
         let ca = Ca::new("standby loopback");
         let feed_ca = Ca::new("standby loopback feed");
-        let operator_identity = issue(&ca, &[OPERATOR_IDENTITY])?;
+        let operator_identity = issue(&ca, &[identity::OPERATOR])?;
         let client_identity = issue(&ca, &["client.standby.dev"])?;
         Ok(Self {
             client_identity,
@@ -57,8 +54,8 @@ impl Certificates {
     /// A directory for a node's `--tls-dir`.
     pub fn for_node(&self, name: &str) -> anyhow::Result<PathBuf> {
         let dir = self.dir.path().join(name);
-        write(&self.ca, issue(&self.ca, &[NODE_IDENTITY, name])?, &dir)?;
-        let (certificate, key) = issue(&self.feed_ca, &[FEED_IDENTITY])?;
+        write(&self.ca, issue(&self.ca, &[identity::NODE, name])?, &dir)?;
+        let (certificate, key) = issue(&self.feed_ca, &[identity::FEED])?;
         fs::write(dir.join("feed.crt"), certificate)?;
         fs::write(dir.join("feed.key"), key)?;
         fs::write(dir.join("feed-ca.crt"), &self.feed_ca.own.0)?;
@@ -102,7 +99,7 @@ impl Certificates {
 
     /// Writes the credential of the site `name` to `dir`, for a node's `--site-dir`.
     pub fn for_site(&self, name: &str, dir: &Path, validity: Validity) -> anyhow::Result<()> {
-        let mut params = CertificateParams::new([format!("{name}{SITE_IDENTITY_SUFFIX}")])?;
+        let mut params = CertificateParams::new([format!("{name}{}", identity::SITE_SUFFIX)])?;
         if validity == Validity::Expired {
             params.not_after = rcgen::date_time_ymd(2001, 1, 1);
         }
@@ -111,7 +108,7 @@ impl Certificates {
 
     /// The TLS configuration of the site `name`, if it dialed the nodes as their clients do.
     pub fn site_as_client(&self, name: &str) -> anyhow::Result<Arc<ClientConfig>> {
-        let name = format!("{name}{SITE_IDENTITY_SUFFIX}");
+        let name = format!("{name}{}", identity::SITE_SUFFIX);
         let identity = issue(&self.feed_ca, &[&name])?;
         Ok(Arc::new(self.presenting(&identity)?))
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use rustls::ClientConfig;
-use standby_control::mirror::IDENTITY;
 use standby_control::v1::{self, MirrorAnswer, MirrorGoal, MirrorReport};
+use standby_core::identity;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
@@ -46,7 +46,7 @@ impl LoopbackCluster {
         command.args(["mirror", "--cluster-id", &self.cluster_id.0]);
         command.args(["--control-listen", &address]).args(flags);
         if let Some(certificates) = &self.certificates {
-            certificates.for_peer(IDENTITY, dir.path())?;
+            certificates.for_peer(identity::MIRROR, dir.path())?;
             command.arg("--tls-dir").arg(dir.path());
         }
         command.stdout(Stdio::null()).kill_on_drop(true);
@@ -93,9 +93,11 @@ impl Mirror {
         let mut child = self.command.spawn()?;
         let connected = POLLING.find("its control port", async || {
             ensure!(child.try_wait()?.is_none(), "it exited");
-            Ok(Session::connect(&self.address, IDENTITY, self.tls.clone())
-                .await
-                .ok())
+            Ok(
+                Session::connect(&self.address, identity::MIRROR, self.tls.clone())
+                    .await
+                    .ok(),
+            )
         });
         let session = connected.await.map_err(|error| {
             anyhow!("the mirror did not start: {error}; its log: {}", self.log())

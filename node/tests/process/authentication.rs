@@ -114,7 +114,7 @@ async fn peer_hello_must_match_its_certificate() {
 async fn peer_port_requires_a_node_certificate() {
     let cluster = pair().await;
     let stream = dial_as_operator(&cluster, cluster.node(0).peer_address()).await;
-    let name = standby_control::OPERATOR_IDENTITY;
+    let name = standby_core::identity::OPERATOR;
     assert!(!is_followed(&cluster, stream, name).await);
 }
 

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use standby_core::identity::CLIENT;
 use standby_interface::User;
 
 use super::store::{AuthStore, ROOT};
@@ -24,8 +25,6 @@ use crate::pb::etcdserverpb::{
 };
 
 const ROLE_PREFIX: &str = "standby.dev/";
-/// The common name in the Secret `NAME-client-tls`.
-const CLIENT: &str = "client.standby.dev";
 /// kube-apiservers agree on their compactions through this key, which lies outside their prefix.
 pub(super) const COMPACTION_KEY: &[u8] = b"compact_rev_key";
 

@@ -7,6 +7,7 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use standby_core::identity;
 use webpki::OwnedCertRevocationList;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
 
@@ -18,11 +19,8 @@ use super::provider::ALGORITHMS;
 use super::roots::{Origin, Roots};
 use super::signature;
 
-/// The DNS name that marks a node's certificate.
-pub const NODE_IDENTITY: &str = "node.standby.dev";
-
 /// The DNS names of the operator and the mirror, whose certificates are only for the control port.
-pub const CONTROL_IDENTITIES: [&str; 2] = ["operator.standby.dev", "mirror.standby.dev"];
+const CONTROL_IDENTITIES: [&str; 2] = [identity::OPERATOR, identity::MIRROR];
 
 /// An issuer, or `None` for any, and a serial number.
 type Revocation = (Option<Vec<u8>>, Vec<u8>);
@@ -141,7 +139,7 @@ impl ClientVerifier {
 
     /// Whether the cluster's CA has issued `chain` to a node.
     pub fn is_node(&self, chain: &[CertificateDer<'_>]) -> bool {
-        self.is_issued_by_cluster(chain, &[NODE_IDENTITY], UnixTime::now())
+        self.is_issued_by_cluster(chain, &[identity::NODE], UnixTime::now())
     }
 
     /// Whether the cluster's CA has issued `chain` for one of `identities`.
@@ -217,7 +215,7 @@ impl ClientCertVerifier for ClientVerifier {
         }
         match self.check_restrictions(&chain, root) {
             // The user's restrictions must not keep nodes from forwarding.
-            Err(error) if !self.is_issued_by_cluster(&chain, &[NODE_IDENTITY], now) => Err(error),
+            Err(error) if !self.is_issued_by_cluster(&chain, &[identity::NODE], now) => Err(error),
             _ => Ok(ClientCertVerified::assertion()),
         }
     }

@@ -13,7 +13,6 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use super::*;
-use crate::tls::NODE_IDENTITY;
 
 /// A directory with the files of the node `db-1`, and with a user's certificate for `db.example`.
 struct Fixture {
@@ -33,7 +32,7 @@ impl Fixture {
             cluster: Ca::new("cluster"),
             user: Ca::new("user"),
         };
-        let node = this.cluster.issue(1, "db-1", &[NODE_IDENTITY, "db-1"]);
+        let node = this.cluster.issue(1, "db-1", &[identity::NODE, "db-1"]);
         this.write_pair("tls", &node);
         this.write_pair("user", &this.user.issue(1, "db", &["db.example"]));
         this.write("ca.crt", &this.cluster.own.0);
@@ -161,7 +160,7 @@ async fn user_ca_adds_clients_but_no_nodes() {
     let cluster = &fixture.cluster;
     for (pair, accepted_as) in [
         (user.issue(2, "tenant", &[]), Some("tenant")),
-        (user.issue(3, "fake", &[NODE_IDENTITY]), Some("fake")),
+        (user.issue(3, "fake", &[identity::NODE]), Some("fake")),
         (cluster.issue(2, "client", &[]), Some("client")),
         (user.own.clone(), Some("user")),
         (Ca::new("user").issue(2, "stranger", &[]), None),
@@ -181,7 +180,7 @@ async fn nodes_see_the_cluster_certificate_and_are_exempt_from_restrictions() {
     let server = fixture
         .load(&format!("{IN_CLUSTER} {restrictions}"))
         .unwrap();
-    let pair = fixture.cluster.issue(2, "db-2", &[NODE_IDENTITY, "db-2"]);
+    let pair = fixture.cluster.issue(2, "db-2", &[identity::NODE, "db-2"]);
     let node = Client {
         name: "db-1",
         trusts: &fixture.cluster.own.0,
@@ -193,7 +192,7 @@ async fn nodes_see_the_cluster_certificate_and_are_exempt_from_restrictions() {
         (3, "::1", true),
         (3, "b.example", false),
         (2, "a.example", false),
-        (3, NODE_IDENTITY, false),
+        (3, identity::NODE, false),
     ] {
         let pair = fixture.user.issue(serial, "tenant", &[name]);
         let connected = fixture.client(Some(&pair)).connect(&server).await;

@@ -6,8 +6,9 @@ use std::process::Stdio;
 
 use anyhow::{Context as _, Result};
 use standby_control::session::OperatorSession;
+use standby_control::v1;
 use standby_control::v1::MirrorGoal::{Check, Finish};
-use standby_control::{mirror, v1};
+use standby_core::identity;
 use standby_testkit::{Ca, RealEtcd, Tmpfs, free_port, programs};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -217,7 +218,7 @@ async fn a_node_takes_no_operator_command_from_a_mirror() -> Result<()> {
     let tls = cluster
         .certificates()
         .context("no TLS")?
-        .peer(mirror::IDENTITY)?;
+        .peer(identity::MIRROR)?;
     let stream = TcpStream::connect(cluster.node(0).control_address()).await?;
     let stream = TlsConnector::from(tls)
         .connect("node-0".try_into()?, stream)

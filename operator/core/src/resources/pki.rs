@@ -18,9 +18,7 @@ use rcgen::{
 use sha2::{Digest as _, Sha256};
 use x509_parser::extensions::GeneralName;
 
-pub use self::subject::{
-    SAN_ARCHIVER, SAN_CLIENT, SAN_FEED, SAN_MIRROR, SAN_NODE, SAN_OPERATOR, Subject, extra_names,
-};
+pub use self::subject::{Subject, extra_names};
 use super::limits;
 use super::secret_keys::{
     KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,

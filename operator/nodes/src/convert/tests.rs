@@ -35,8 +35,8 @@ fn milli_phi_and_milliseconds_are_converted() {
 }
 
 #[test]
-fn pod_ports_and_operator_identity_match_the_protocol() {
-    use standby_operator_core::resources::{limits, pki};
+fn pod_ports_match_the_protocol() {
+    use standby_operator_core::resources::limits;
     let [etcd, zeo] = [Interface::Etcd, Interface::Zeo].map(Interface::profile);
     let built = [
         etcd.read_write_port,
@@ -55,7 +55,6 @@ fn pod_ports_and_operator_identity_match_the_protocol() {
         standby_control::PROBE_PORT,
     ];
     assert_eq!(built, state);
-    assert_eq!(pki::SAN_OPERATOR, standby_control::OPERATOR_IDENTITY);
 }
 
 #[test]

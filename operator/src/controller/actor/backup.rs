@@ -4,13 +4,13 @@ use kube::ResourceExt;
 use standby_api::{StandbyCluster, names};
 use standby_control::{CONTROL_PORT, FEED_PORT, v1};
 use standby_core::Micros;
+use standby_core::identity;
 use standby_operator_core::backup::{ArchiverConfig, TaskAction};
 use standby_operator_core::model::{
     ArchiveReport, BackupFacts, ClusterFacts, MirrorConfig, MirrorGoal, MirrorReport, TaskPod,
 };
 use standby_operator_core::reconciler::background::{BackupsDone, Schedule};
 use standby_operator_core::resources::backup::Task;
-use standby_operator_core::resources::pki::{SAN_ARCHIVER, SAN_MIRROR};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::Actor;
@@ -43,8 +43,9 @@ impl Actor {
         let pods = observe::task_pods(&self.context, &self.key, self.reconciler.uid());
         let archiver = self.backups.archiver.take();
         let mirror = self.backups.mirror.take();
-        self.backups.archiver = self.session(archiver, pods.get(&Task::Archive), SAN_ARCHIVER);
-        self.backups.mirror = self.session(mirror, pods.get(&Task::Mirror), SAN_MIRROR);
+        self.backups.archiver =
+            self.session(archiver, pods.get(&Task::Archive), identity::ARCHIVER);
+        self.backups.mirror = self.session(mirror, pods.get(&Task::Mirror), identity::MIRROR);
         let work = &mut self.backups;
         work.facts.stored = resource
             .status

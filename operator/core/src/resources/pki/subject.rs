@@ -2,6 +2,7 @@
 
 use rcgen::ExtendedKeyUsagePurpose;
 use standby_api::addresses;
+use standby_core::identity;
 
 use crate::resources::limits;
 use crate::resources::secret_keys::{
@@ -10,22 +11,6 @@ use crate::resources::secret_keys::{
 use crate::resources::service::{self, Access};
 use crate::spec::groups::{self, member_of};
 use crate::spec::validate::ValidatedCluster;
-
-/// The SAN that identifies a certificate as a node's. Peers require it.
-pub const SAN_NODE: &str = "node.standby.dev";
-/// The SAN that identifies the operator. Control ports take commands from no other.
-pub const SAN_OPERATOR: &str = "operator.standby.dev";
-/// The SAN that identifies an application.
-pub const SAN_CLIENT: &str = "client.standby.dev";
-/// The SAN that identifies an archiver to the operator.
-pub const SAN_ARCHIVER: &str = "archiver.standby.dev";
-/// The SAN that identifies a mirror to the operator and to the nodes.
-pub const SAN_MIRROR: &str = "mirror.standby.dev";
-/// The SAN that identifies a feed to other sites. That of a site is `SITE.feed.standby.dev`.
-pub const SAN_FEED: &str = "feed.standby.dev";
-/// Follows a user's name in its SAN, so that no user can take another holder's. Nodes refuse such a
-/// certificate while auth is off.
-const SAN_USER_SUFFIX: &str = ".user.standby.dev";
 
 /// The holder of a certificate, which determines its names and key usages.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -114,7 +99,7 @@ impl<'a> Subject<'a> {
                 namespace,
                 pod,
             } => {
-                let mut names = vec![(*pod).to_owned(), SAN_NODE.to_owned()];
+                let mut names = vec![(*pod).to_owned(), identity::NODE.to_owned()];
                 for access in Access::ALL {
                     names.extend(service_names(service::name(cluster, access), namespace));
                 }
@@ -137,13 +122,13 @@ impl<'a> Subject<'a> {
                 names.extend(service_names(service, namespace));
                 names
             }
-            Self::Feed => vec![SAN_FEED.to_owned()],
-            Self::Site(site) => vec![format!("{site}.{SAN_FEED}")],
-            Self::Client => vec![SAN_CLIENT.to_owned()],
-            Self::User(name) => vec![format!("{name}{SAN_USER_SUFFIX}")],
-            Self::Operator => vec![SAN_OPERATOR.to_owned()],
-            Self::Archiver => vec![SAN_ARCHIVER.to_owned()],
-            Self::Mirror => vec![SAN_MIRROR.to_owned()],
+            Self::Feed => vec![identity::FEED.to_owned()],
+            Self::Site(site) => vec![format!("{site}{}", identity::SITE_SUFFIX)],
+            Self::Client => vec![identity::CLIENT.to_owned()],
+            Self::User(name) => vec![format!("{name}{}", identity::USER_SUFFIX)],
+            Self::Operator => vec![identity::OPERATOR.to_owned()],
+            Self::Archiver => vec![identity::ARCHIVER.to_owned()],
+            Self::Mirror => vec![identity::MIRROR.to_owned()],
         }
     }
 

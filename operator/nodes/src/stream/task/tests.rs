@@ -1,6 +1,5 @@
 use standby_control::session::NodeSession;
 use standby_operator_core::model::ArchiveReport;
-use standby_operator_core::resources::pki::SAN_MIRROR;
 use tokio::sync::Notify;
 
 use super::*;
@@ -71,7 +70,6 @@ fn shared_names_equal_those_of_the_node() {
     use standby_control::{archive as node, mirror};
 
     assert_eq!(standby_operator_core::resources::backup::SITE, node::SITE);
-    assert_eq!(SAN_MIRROR, mirror::IDENTITY);
     for reason in [
         node::INVALID_CONFIGURATION,
         node::STORE_UNREACHABLE,

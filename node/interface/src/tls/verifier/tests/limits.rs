@@ -51,12 +51,12 @@ fn chain_below(change: Change) -> (PemFile, [CertificateDer<'static>; 2]) {
     change(&mut params);
     let ca = Ca::from_client("ca", Ca::new("company").sign(&params).unwrap());
     let middle = ca.intermediate("middle");
-    let leaf = middle.issue(1, "root", &[NODE_IDENTITY]);
+    let leaf = middle.issue(1, "root", &[identity::NODE]);
     (file(&ca.own), [der(&leaf), der(&middle.own)])
 }
 
 fn verify_server(verifier: &ServerVerifier, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
-    let (name, now) = (NODE_IDENTITY.try_into().unwrap(), UnixTime::now());
+    let (name, now) = (identity::NODE.try_into().unwrap(), UnixTime::now());
     let result = verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], now);
     result.map(drop)
 }
