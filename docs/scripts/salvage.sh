@@ -20,7 +20,7 @@ The pod gets the security context and the resources that the cluster's spec give
   --context NAME        The kubeconfig context. Default: the current one.
   --accept-data-loss    Continue although acknowledged writes may be lost.
   --accept-auth-off     With --accept-data-loss: continue although etcd's authentication will be off.
-  --image IMAGE         A node image of version 0.3.0 or later. Default: the cluster's last healthy image.
+  --image IMAGE         The node image. Default: the cluster's last healthy image.
   --timeout SECONDS     The limit of each wait. Default: 300 for a pod to stop or start, 3600 for the salvage.
   --dry-run             Print the pod's manifest, and change nothing.
 
