@@ -277,8 +277,8 @@ impl Term {
     /// How long the lock has been held, and how many clients wait for it.
     pub(crate) fn lock_status(&self) -> (Option<Duration>, usize) {
         let state = self.state.lock();
-        let since = state.coordinator.locked_since();
-        let held = since.map(|since| self.started.elapsed().saturating_sub(since));
+        let holder = state.coordinator.holder();
+        let held = holder.map(|(_, since)| self.started.elapsed().saturating_sub(since));
         (held, state.coordinator.waiting())
     }
 }

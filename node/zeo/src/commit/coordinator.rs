@@ -197,11 +197,6 @@ impl Coordinator {
         self.lock.pause();
     }
 
-    /// When the holder got the lock; `None` if it is free.
-    pub fn locked_since(&self) -> Option<Duration> {
-        self.holder().map(|(_, since)| since)
-    }
-
     /// The holder, and when it got the lock.
     pub fn holder(&self) -> Option<(ClientId, Duration)> {
         self.lock.holder()

@@ -189,7 +189,7 @@ fn a_paused_lock_lets_only_its_holder_vote() {
     assert!(coordinator.acquire(A, START));
     assert_eq!(coordinator.release(A, START), None);
     assert!(!coordinator.acquire(C, START));
-    assert_eq!(coordinator.locked_since(), None);
+    assert_eq!(coordinator.holder(), None);
 }
 
 #[test]
@@ -341,10 +341,10 @@ fn a_record_that_spans_pieces_is_located_and_its_stages_are_dropped() {
     transaction
         .store_blob(X, LAST, data.clone(), StageId(8))
         .unwrap();
-    let Some(Command::Piece { bytes: piece, .. }) = transaction.take_piece() else {
+    let Some(Command::Piece { bytes: piece, .. }) = transaction.take_piece(PIECE_BYTES) else {
         panic!("no piece");
     };
-    assert!(transaction.take_piece().is_none());
+    assert!(transaction.take_piece(PIECE_BYTES).is_none());
     let (_, staged, buffered) = transaction.locate(X).unwrap();
     assert_eq!(staged, Change::HEADER_BYTES as u64..PIECE_BYTES as u64);
     assert_eq!([&piece[Change::HEADER_BYTES..], buffered].concat(), data);

@@ -211,13 +211,8 @@ impl Transaction {
         self.oldest_undone = Some(self.oldest_undone.map_or(tid, |oldest| oldest.min(tid)));
     }
 
-    /// The next full piece to submit.
-    pub fn take_piece(&mut self) -> Option<Command> {
-        self.take_piece_from(PIECE_BYTES)
-    }
-
     /// The next piece to submit, if at least `min_bytes` are buffered.
-    pub fn take_piece_from(&mut self, min_bytes: usize) -> Option<Command> {
+    pub fn take_piece(&mut self, min_bytes: usize) -> Option<Command> {
         let bytes = split_piece(&mut self.buffer, min_bytes)?;
         self.staged += bytes.len() as u64;
         let stage = self.stage;
@@ -378,24 +373,11 @@ impl Transaction {
     /// Replaces an object's change by its merge with the committed revision.
     ///
     /// The lookup stays as it is. If a later commit has discarded it, the vote finds the next conflict.
-    pub(crate) fn store_merged(&mut self, conflict: &Conflict, data: Bytes) -> Result<(), Refusal> {
+    pub fn store_merged(&mut self, conflict: &Conflict, data: Bytes) -> Result<(), Refusal> {
         let lookup = self.writes.get(&conflict.oid).map(|write| write.lookup);
         self.store(conflict.oid, conflict.committed, data)?;
         self.set_lookup(conflict.oid, lookup.unwrap_or(Lookup::Pending));
         Ok(())
-    }
-
-    /// Resolves a conflict on a `BTrees.Length`, given its three states. Returns false for any other
-    /// record.
-    pub fn resolve_length(
-        &mut self,
-        conflict: &Conflict,
-        old: &[u8],
-        committed: &[u8],
-        new: &[u8],
-    ) -> bool {
-        record::resolve_length(old, committed, new)
-            .is_some_and(|merged| self.store_merged(conflict, merged).is_ok())
     }
 
     /// Counts a vote, and returns whether the client would send another one.

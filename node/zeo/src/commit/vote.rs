@@ -28,7 +28,7 @@ pub enum Step {
     AwaitCommit,
     /// Pass the newest revisions of these objects to [`Transaction::set_current`].
     LookUp(Vec<Oid>),
-    /// Merge the conflicts that need no client, as [`Transaction::resolve_length`] does.
+    /// Merge the conflicts that need no client, and pass them to [`Transaction::store_merged`].
     Merge(Vec<Conflict>),
     /// Answer the client. It must resolve these conflicts and vote again, or may finish if there are
     /// none.

@@ -163,7 +163,7 @@ impl Draft {
     pub(super) async fn stage_pieces(&mut self) -> Outcome {
         self.reserve_index()?;
         let min_bytes = self.piece_bytes(self.transaction.size() - self.transaction.staged());
-        while let Some(piece) = self.transaction.take_piece_from(min_bytes) {
+        while let Some(piece) = self.transaction.take_piece(min_bytes) {
             self.term.stage(&piece, false).await?;
         }
         Ok(())

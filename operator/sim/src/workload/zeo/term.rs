@@ -10,7 +10,7 @@ use standby_zeo::commit::{
 };
 use standby_zeo::limits::QUIESCE_TIMEOUT;
 use standby_zeo::pack::{Collector, PackError};
-use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_protocol::{Oid, Tid, record};
 use standby_zeo_store::limits::PIECE_BYTES;
 use standby_zeo_store::{Command, Committed, Metadata, Reader, StageId, StoreError};
 
@@ -138,7 +138,7 @@ impl Term {
 
     /// Whether the lock is held or a commit is unanswered.
     pub fn is_busy(&self) -> bool {
-        self.coordinator.locked_since().is_some() || !self.finishing.is_empty()
+        self.coordinator.holder().is_some() || !self.finishing.is_empty()
     }
 
     /// The replica ignores a step-down if its epoch has changed meanwhile. Only a new term then
@@ -195,7 +195,7 @@ impl Term {
                 None => draft.transaction.store(oid, serial, data),
             };
             stored.expect("the write is within the limits");
-            while let Some(piece) = draft.transaction.take_piece() {
+            while let Some(piece) = draft.transaction.take_piece(PIECE_BYTES) {
                 self.submit(piece, None);
             }
             draft.writes.retain(|earlier| earlier.oid != oid);
@@ -401,8 +401,7 @@ impl Draft {
         };
         let new = self.writes.iter().find(|write| write.oid == conflict.oid);
         let new = new.expect("only writes conflict").object.encode();
-        Ok(self
-            .transaction
-            .resolve_length(conflict, &old, &committed, &new))
+        let merged = record::resolve_length(&old, &committed, &new);
+        Ok(merged.is_some_and(|merged| self.transaction.store_merged(conflict, merged).is_ok()))
     }
 }
