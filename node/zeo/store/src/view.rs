@@ -25,7 +25,6 @@ use crate::recent::Recent;
 
 /// The store's counters and flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Info {
     /// The last committed transaction.
     pub last: Tid,
@@ -43,8 +42,6 @@ pub struct Info {
     pub new_history: bool,
     /// The number of ranges after the last pack in which a fast recovery skipped revisions.
     pub holes: usize,
-    /// Whether a resync is unfinished.
-    pub resyncing: bool,
     /// Whether an import has begun and not ended.
     pub importing: bool,
 }
@@ -111,7 +108,6 @@ impl View {
                 .iter()
                 .filter(|hole| hole.through > pack.tid)
                 .count(),
-            resyncing: self.resyncing,
             importing: self.importing,
         }
     }

@@ -19,8 +19,6 @@ pub struct Transaction {
     pub tid: Tid,
     /// Its metadata. The status is `p` up to the last pack's tid.
     pub metadata: Metadata,
-    /// The number of its records, including any that a pack has removed but not reclaimed.
-    pub records: u64,
     /// Its size on disk, without blobs.
     pub size: u64,
     /// Whether it is neither packed nor in a hole.
@@ -128,7 +126,6 @@ impl Scan {
         Ok(Some(Transaction {
             tid,
             metadata,
-            records: extent.records,
             size: extent.len,
             undoable: status != b'p' && view.holes.containing(tid).is_none() && damage.is_none(),
             damage: damage.map(|error| error.to_string()),
