@@ -15,18 +15,6 @@ pub(super) struct Download {
     oid: Oid,
     tid: Tid,
     blob: Blob,
-    remaining: u64,
-}
-
-impl Download {
-    fn next_chunk(mut self, bytes: usize) -> Outcome<(Self, Option<Bytes>)> {
-        let chunk = self.blob.next_chunk(bytes)?;
-        let size = chunk
-            .as_ref()
-            .map_or(self.remaining, |chunk| chunk.len() as u64);
-        self.remaining = self.remaining.saturating_sub(size);
-        Ok((self, chunk))
-    }
 }
 
 impl Connection {
@@ -42,31 +30,24 @@ impl Connection {
         };
         let bytes = self.chunk_bytes().await?;
         let opened = self.shared.read(move |reader| {
-            let blob = open(reader, oid, tid)?.ok_or_else(|| missing_blob(oid, tid))?;
-            let remaining = blob.size();
-            Download {
-                id,
-                oid,
-                tid,
-                blob,
-                remaining,
-            }
-            .next_chunk(bytes)
+            let mut blob = open(reader, oid, tid)?.ok_or_else(|| missing_blob(oid, tid))?;
+            Ok((blob.next_chunk(bytes)?, blob))
         });
-        let (download, chunk) = opened.await?;
+        let (chunk, blob) = opened.await?;
         self.link.notify("receiveBlobStart", (oid, tid));
-        self.send_chunk(download, chunk);
+        self.send_chunk(Download { id, oid, tid, blob }, chunk);
         Ok(None)
     }
 
     pub(super) async fn continue_download(&mut self) -> Outcome {
-        let Some(download) = self.downloads.pop_front() else {
+        let Some(mut download) = self.downloads.pop_front() else {
             return Ok(());
         };
         let id = download.id.clone();
         let bytes = self.chunk_bytes().await?;
-        match self.shared.read(move |_| download.next_chunk(bytes)).await {
-            Ok((download, chunk)) => self.send_chunk(download, chunk),
+        let read = move |_: &_| Ok((download.blob.next_chunk(bytes)?, download));
+        match self.shared.read(read).await {
+            Ok((chunk, download)) => self.send_chunk(download, chunk),
             // Without `receiveBlobStop` the client never uses the partial file.
             Err(failure) => self.answer(&id, Err(failure))?,
         }
@@ -87,11 +68,11 @@ impl Connection {
         if let Some(chunk) = chunk {
             self.link.notify("receiveBlobChunk", (oid, tid, chunk));
         }
-        if download.remaining > 0 {
-            self.downloads.push_back(download);
-        } else {
+        if download.blob.is_done() {
             self.link.notify("receiveBlobStop", (oid, tid));
             self.link.reply(&download.id, Value::None);
+        } else {
+            self.downloads.push_back(download);
         }
     }
 }

@@ -56,6 +56,11 @@ impl Blob {
         self.read.size
     }
 
+    /// Whether all of it has been read.
+    pub fn is_done(&self) -> bool {
+        self.read.size == self.expected.size
+    }
+
     /// The size in bytes.
     pub fn size(&self) -> u64 {
         self.expected.size
@@ -86,7 +91,7 @@ impl Blob {
         let read = self.file.read_at(&mut chunk, self.read.size);
         read.map_err(|error| named(error.into(), self.name))?;
         self.read.extend(&chunk);
-        if self.read.size == self.expected.size && self.read != self.expected {
+        if self.is_done() && self.read != self.expected {
             let error = StoreError::damaged("the file has a wrong checksum");
             return Err(named(error, self.name));
         }

@@ -268,10 +268,10 @@ impl Source {
                 offset,
                 bytes,
             });
-            if blob.offset() < blob.size() {
-                self.blob = Some((blob, record));
-            } else {
+            if blob.is_done() {
                 self.emit(&Item::Frame(record.frame));
+            } else {
+                self.blob = Some((blob, record));
             }
         } else if let Some(record) = self.walk.next_record()? {
             if self.wants(&record)? {
@@ -391,9 +391,7 @@ impl Source {
         };
         let bytes = file.next_chunk(self.piece_bytes())?.unwrap_or_default();
         self.emit(&Item::StagePiece { stage, bytes });
-        Ok(Phase::Stages(
-            (file.offset() < file.size()).then_some((stage, file)),
-        ))
+        Ok(Phase::Stages((!file.is_done()).then_some((stage, file))))
     }
 
     fn piece_bytes(&self) -> usize {
