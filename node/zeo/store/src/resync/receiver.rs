@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use standby_core::Position;
 use standby_zeo_protocol::{Oid, Tid};
 
-use super::wire::{Cursor, Item, Start};
+use super::wire::{BlobPiece, Cursor, Item, Start};
 use crate::command::StageId;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
@@ -88,17 +88,7 @@ impl Receiver {
                 (Item::Start(_), _) | (_, None) => return Err(invalid("a misplaced start")),
                 (Item::Frame(frame), _) => append_frame(&mut writer, &frame)?,
                 (Item::Lost(frame), _) => append_loss(&mut writer, &frame)?,
-                (
-                    Item::BlobPiece {
-                        oid,
-                        tid,
-                        offset,
-                        bytes,
-                    },
-                    _,
-                ) => {
-                    extend_blob(&mut writer, (oid, tid), offset, &bytes)?;
-                }
+                (Item::BlobPiece(piece), _) => extend_blob(&mut writer, &piece)?,
                 (Item::Live { through, oids }, Some(source)) => {
                     publish(&mut writer)?;
                     parking_lot::MutexGuard::unlocked(&mut writer, || {
@@ -287,12 +277,8 @@ fn append_loss(writer: &mut Writer, frame: &Bytes) -> Result<()> {
     writer.shared.set_lost(part, true)
 }
 
-fn extend_blob(
-    writer: &mut Writer,
-    (oid, tid): (Oid, Tid),
-    offset: u64,
-    bytes: &[u8],
-) -> Result<()> {
+fn extend_blob(writer: &mut Writer, piece: &BlobPiece) -> Result<()> {
+    let (oid, tid, offset) = (piece.oid, piece.tid, piece.offset);
     let held = match progress(writer)?.blob.take() {
         Some(open) if (open.oid, open.tid, open.stage.contents.size) == (oid, tid, offset) => {
             Some(open.stage)
@@ -305,7 +291,7 @@ fn extend_blob(
             None
         }
     };
-    let stage = writer.extend_stage(held, bytes)?;
+    let stage = writer.extend_stage(held, &piece.bytes)?;
     progress(writer)?.blob = Some(OpenBlob { oid, tid, stage });
     Ok(())
 }

@@ -10,7 +10,7 @@ use standby_interface::{MachineError, SnapshotChunk, SnapshotSource};
 use standby_zeo_protocol::{Oid, Tid};
 
 use super::block_map::BlockMap;
-use super::wire::{Cursor, Item, Start};
+use super::wire::{BlobPiece, Cursor, Item, Start};
 use crate::command::StageId;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
@@ -262,12 +262,12 @@ impl Source {
                 Err(_) if self.is_resumed => return self.begin_record(record).map(|()| true),
                 Err(error) => return self.send_frame(record.frame, Some(error)).map(|()| true),
             };
-            self.emit(&Item::BlobPiece {
+            self.emit(&Item::BlobPiece(BlobPiece {
                 oid,
                 tid,
                 offset,
                 bytes,
-            });
+            }));
             if blob.is_done() {
                 self.emit(&Item::Frame(record.frame));
             } else {

@@ -65,6 +65,15 @@ pub(super) struct Start {
     pub holes: Holes,
 }
 
+/// A part of the blob of the next record.
+#[derive(Debug)]
+pub(super) struct BlobPiece {
+    pub oid: Oid,
+    pub tid: Tid,
+    pub offset: u64,
+    pub bytes: Bytes,
+}
+
 #[derive(Debug)]
 pub(super) enum Item {
     Start(Start),
@@ -73,13 +82,7 @@ pub(super) enum Item {
     /// A frame that stands for a part which the source cannot read. It is the stored record if only
     /// the blob is lost, and otherwise a substitute without data.
     Lost(Bytes),
-    /// A part of the blob of the next record.
-    BlobPiece {
-        oid: Oid,
-        tid: Tid,
-        offset: u64,
-        bytes: Bytes,
-    },
+    BlobPiece(BlobPiece),
     /// The objects that survived the last pack, after the previous such item and up to `through`.
     Live {
         through: Oid,
@@ -111,17 +114,12 @@ impl Item {
                 out.extend(LOST);
                 out.put_slice(frame);
             }
-            Self::BlobPiece {
-                oid,
-                tid,
-                offset,
-                bytes,
-            } => {
+            Self::BlobPiece(piece) => {
                 out.put_u8(BLOB_PIECE);
-                for field in [oid.0, tid.0, *offset] {
+                for field in [piece.oid.0, piece.tid.0, piece.offset] {
                     out.put_u64(field);
                 }
-                out.put_slice(bytes);
+                out.put_slice(&piece.bytes);
             }
             Self::Live { through, oids } => {
                 out.put_u8(LIVE);
@@ -165,12 +163,12 @@ impl Item {
                 })
             }
             FRAME => Self::Frame(input.rest()),
-            BLOB_PIECE => Self::BlobPiece {
+            BLOB_PIECE => Self::BlobPiece(BlobPiece {
                 oid: input.oid()?,
                 tid: input.tid()?,
                 offset: input.u64()?,
                 bytes: input.rest(),
-            },
+            }),
             LIVE => Self::Live {
                 through: input.oid()?,
                 oids: input.list(Decoder::oid)?,
