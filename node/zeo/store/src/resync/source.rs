@@ -16,7 +16,7 @@ use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{Header, Record};
 use crate::framed::Framed;
-use crate::index::RevisionScan;
+use crate::index::{Revision, RevisionScan};
 use crate::limits::PIECE_BYTES;
 use crate::meta::{Hole, Holes, Meta, OpenTransaction, RecordDigest, Stage};
 use crate::reader::Blob;
@@ -27,7 +27,7 @@ enum Phase {
     Start,
     Records,
     /// Holds the newest packed revision that was scanned last.
-    Live(RevisionScan, Option<(Oid, Tid)>),
+    Live(RevisionScan, Option<(Oid, Revision)>),
     Stages(Option<(StageId, Blob)>),
     Done,
 }
@@ -336,30 +336,24 @@ impl Source {
         Ok(())
     }
 
-    fn send_live(&mut self, mut scan: RevisionScan, mut held: Option<(Oid, Tid)>) -> Result<Phase> {
+    fn send_live(
+        &mut self,
+        mut scan: RevisionScan,
+        mut held: Option<(Oid, Revision)>,
+    ) -> Result<Phase> {
         let index = &self.store.shared.index;
         let pack = self.meta.summary.pack;
         let batch = scan.next_batch(index)?.into_iter();
         let packed = batch.filter(|(_, revision)| revision.tid <= pack.tid);
-        // A deleted object is not live, whether or not this node has removed the deletion yet.
-        let packed = packed.map(|(oid, revision)| {
-            Some((
-                oid,
-                if revision.deleted {
-                    Tid::ZERO
-                } else {
-                    revision.tid
-                },
-            ))
-        });
         let mut oids = Vec::new();
         let mut through = None;
-        for next in packed.chain(scan.is_done().then_some(None)) {
-            if let Some((oid, tid)) = std::mem::replace(&mut held, next)
+        for next in packed.map(Some).chain(scan.is_done().then_some(None)) {
+            if let Some((oid, revision)) = std::mem::replace(&mut held, next)
                 && next.is_none_or(|(next, _)| next != oid)
             {
                 through = Some(oid);
-                if tid != Tid::ZERO && !index.is_garbage(oid, tid, pack)? {
+                // A deleted object is not live, whether or not this node has removed the deletion yet.
+                if !revision.deleted && !index.is_garbage(oid, revision.tid, pack)? {
                     oids.push(oid);
                 }
             }
