@@ -10,6 +10,7 @@ use crate::command::StageId;
 use crate::decode::{Decoder, put_list, put_option};
 use crate::error::Result;
 use crate::frame::BlobInfo;
+use crate::limits::{OID_BLOCK, OID_JUMP_MAX};
 
 /// The version of the metadata and of all index entries.
 const VERSION: u8 = 1;
@@ -113,6 +114,15 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    /// Skips the oids that `lost_entries` may have reserved, and makes the next primary write the
+    /// transaction that drops the clients' caches.
+    pub fn begin_history(&mut self, lost_entries: u64) {
+        let skipped = lost_entries.saturating_mul(OID_BLOCK);
+        let next = self.next_oid.0.saturating_add(skipped).min(OID_JUMP_MAX);
+        self.next_oid = self.next_oid.max(Oid(next));
+        self.new_history = true;
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
         for value in [self.last.0, self.next_oid.0, self.objects, self.history.0] {
             out.put_u64(value);

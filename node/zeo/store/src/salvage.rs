@@ -21,7 +21,7 @@ use standby_store::engine::{
     AfterBreak, Batch, Engine as _, FjallEngine, FjallOptions, Gap, Remains,
 };
 use standby_store::volume::FileRange;
-use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_protocol::Tid;
 
 use self::frames::Frames;
 use self::records::Records;
@@ -31,7 +31,7 @@ use crate::error::{Result, StoreError};
 use crate::files::{Directory, FileName};
 use crate::index::{Changes, FILE, FileInfo, HOT_KEYS_FROM, Index, META, decode_file};
 use crate::inventory::{Inventory, is_intact};
-use crate::limits::{INDEX_BATCH, OID_BLOCK, OID_JUMP_MAX};
+use crate::limits::INDEX_BATCH;
 use crate::meta::{Meta, PackPoint};
 use crate::store::INDEX_EMPTY;
 
@@ -343,12 +343,8 @@ impl Salvage {
         let index = Index(engine);
         let mut meta = self.meta.clone();
         if let Some(position) = jumps_to {
-            let skipped = lost_entries.saturating_mul(OID_BLOCK);
-            let next = meta.summary.next_oid;
-            let jumped = Oid(next.0.saturating_add(skipped).min(OID_JUMP_MAX));
             meta.applied = position;
-            meta.summary.next_oid = next.max(jumped);
-            meta.summary.new_history = true;
+            meta.summary.begin_history(lost_entries);
         }
         records.index(&self.files, meta.summary.pack.tid, &index)?;
         let mut changes = Changes::default();

@@ -17,7 +17,7 @@ use commit::PendingCommit;
 use crate::command::Command;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
-use crate::limits::{CHECKPOINT_BYTES, OID_BLOCK, OID_JUMP_MAX};
+use crate::limits::CHECKPOINT_BYTES;
 use crate::meta::{Meta, PackPoint};
 use crate::view::Shared;
 
@@ -137,19 +137,9 @@ impl Writer {
         let summary = &mut self.meta.summary;
         if history.epoch > summary.history {
             summary.history = history.epoch;
-            self.begin_history(history.beyond);
+            summary.begin_history(history.beyond);
         }
         Ok(())
-    }
-
-    /// Skips the oids that `lost_entries` may have reserved, and makes the next primary write the
-    /// transaction that drops the clients' caches.
-    fn begin_history(&mut self, lost_entries: u64) {
-        let summary = &mut self.meta.summary;
-        summary.new_history = true;
-        let skipped = lost_entries.saturating_mul(OID_BLOCK);
-        let next = summary.next_oid.0.saturating_add(skipped).min(OID_JUMP_MAX);
-        self.raise_next_oid(Oid(next));
     }
 
     /// Makes a restored state the start of a new cluster.
@@ -157,7 +147,7 @@ impl Writer {
         (self.meta.applied, self.meta.summary.history) = (rebase.position, Epoch(0));
         self.drop_transactions();
         if let Some(jump) = rebase.jump {
-            self.begin_history(jump.entries);
+            self.meta.summary.begin_history(jump.entries);
         }
         self.publish()
     }
