@@ -83,16 +83,15 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Lists the record files and stages.
     fn list(&self) -> io::Result<Vec<FileName>>;
 
-    /// Whether there is a record file.
-    fn has_records(&self) -> io::Result<bool> {
-        let names = self.list()?;
-        Ok(names
-            .iter()
-            .any(|name| matches!(name, FileName::Records(_))))
-    }
-
     /// Makes the contents and names of these files durable.
     fn sync(&self, names: &[FileName]) -> io::Result<()>;
+}
+
+pub(crate) fn ignore_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// The path of a blob in ZODB's bushy layout, relative to the blob directory.

@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::error::{Result, StoreError};
-use crate::files::{File, FileName, FileSystem};
+use crate::files::{File, FileName, FileSystem, ignore_missing};
 use crate::frame::{BlobInfo, FILE_HEADER};
 use crate::index::FileInfo;
 use crate::limits::IO_BYTES;
@@ -29,7 +29,7 @@ pub(crate) struct Listed {
 
 impl Listed {
     fn read(files: &dyn FileSystem, name: FileName, len: u64) -> Result<Self> {
-        let file = open_if_exists(files, name)?;
+        let file = ignore_missing(files.open(name))?;
         let size = file.as_ref().map(|file| file.size()).transpose()?;
         let is_records = matches!(name, FileName::Records(_));
         let mut header = [0; FILE_HEADER.len()];
@@ -143,18 +143,8 @@ impl Inventory {
     }
 }
 
-pub(crate) fn open_if_exists(
-    files: &dyn FileSystem,
-    name: FileName,
-) -> io::Result<Option<Arc<dyn File>>> {
-    match files.open(name) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some),
-    }
-}
-
 pub(crate) fn open_or_create(files: &dyn FileSystem, name: FileName) -> io::Result<Arc<dyn File>> {
-    open_if_exists(files, name)?.map_or_else(|| files.create(name), Ok)
+    ignore_missing(files.open(name))?.map_or_else(|| files.create(name), Ok)
 }
 
 /// Reads a stage's file, and returns whether it has the stage's contents.

@@ -14,10 +14,10 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use crate::damage::Damage;
 use crate::error::{Result, StoreError};
-use crate::files::{FileName, FileSystem};
+use crate::files::{FileName, FileSystem, ignore_missing};
 use crate::frame::{FILE_HEADER, Frame, invert_checksum};
 use crate::index::{Changes, Index};
-use crate::inventory::{Inventory, open_if_exists};
+use crate::inventory::Inventory;
 use crate::limits::{
     CACHE_ENTRY_BYTES, IO_BYTES, MAINTENANCE_MIN_FREE_BYTES, RECENT_BYTES_MAX, RECENT_CACHE_DIVISOR,
 };
@@ -77,7 +77,7 @@ impl Store {
             inventory.discard_leftovers(&*files)?;
         }
         for (id, info) in records {
-            if let Some(handle) = open_if_exists(&*files, FileName::Records(id))? {
+            if let Some(handle) = ignore_missing(files.open(FileName::Records(id)))? {
                 view.set_file(id, RecordFile { handle, info });
             }
         }
@@ -368,7 +368,7 @@ fn load_meta(index: &Index, files: &dyn FileSystem) -> Result<Meta> {
     if let Some(meta) = index.meta()? {
         return Ok(meta);
     }
-    if files.has_records()? {
+    if files.list()?.iter().any(|name| name.records_id().is_some()) {
         return Err(StoreError::damaged(INDEX_EMPTY));
     }
     index.write_durably(&mut Changes::of_empty_store())?;

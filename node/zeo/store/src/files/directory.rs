@@ -14,7 +14,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use standby_store::disk::disk_space;
 
-use super::{File, FileName, FileSystem, blob_path};
+use super::{File, FileName, FileSystem, blob_path, ignore_missing};
 use crate::limits::{CREATE_ATTEMPTS, CREATE_RETRY_MS, FLATTEN_BELOW_INODES, SYNC_FILES_MAX};
 
 const RECORDS_SUFFIX: &str = ".records";
@@ -370,13 +370,6 @@ fn sync_file_system(path: &Path) -> io::Result<()> {
 fn sync_file_system(path: &Path) -> io::Result<()> {
     let dir = fs::File::open(path).map_err(at(path))?;
     rustix::fs::syncfs(dir).map_err(|error| at(path)(error.into()))
-}
-
-fn ignore_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }
 
 /// Adds the path to an error.

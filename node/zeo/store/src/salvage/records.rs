@@ -7,10 +7,9 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::frames::{Frames, Skipped};
 use crate::error::{Result, StoreError};
-use crate::files::{FileName, FileSystem};
+use crate::files::{FileName, FileSystem, ignore_missing};
 use crate::frame::{Frame, Record};
 use crate::index::{Changes, Extent, FileInfo, Index, Revision};
-use crate::inventory::open_if_exists;
 use crate::part::Part;
 
 /// The record files that make up the store.
@@ -180,5 +179,5 @@ impl Records {
 
 fn lacks_blob(files: &dyn FileSystem, record: &Record) -> bool {
     let blob = FileName::Blob(record.oid, record.tid);
-    record.blob.is_some() && matches!(open_if_exists(files, blob), Ok(None))
+    record.blob.is_some() && matches!(ignore_missing(files.open(blob)), Ok(None))
 }
