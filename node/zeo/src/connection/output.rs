@@ -293,15 +293,13 @@ impl Output {
         }
         self.memory.resize(0);
         if !self.buffer.is_empty() {
-            let Sink {
-                stream,
-                request_pool,
-            } = sink;
             let written = async {
-                stream.write_all(&self.buffer).await?;
-                stream.flush().await
+                sink.stream.write_all(&self.buffer).await?;
+                sink.stream.flush().await
             };
-            self.writing.within_timeout(*request_pool, written).await?;
+            self.writing
+                .within_timeout(sink.request_pool, written)
+                .await?;
             self.buffer.clear();
         }
         Ok(())
@@ -417,22 +415,17 @@ impl Writing {
             can_rebuild,
             pace,
         };
-        let Sink {
-            stream,
-            request_pool,
-        } = sink;
         let mut written = 0;
         loop {
             // A step yields the number of bytes that it wrote, or `None` once all are flushed.
             let step = poll_fn(|context| {
+                let stream = Pin::new(&mut **sink.stream);
                 let mut unsent = self.unsent.lock();
                 if unsent.bytes.is_empty() {
                     *unsent = Unsent::default();
-                    return Pin::new(&mut **stream)
-                        .poll_flush(context)
-                        .map_ok(|()| None);
+                    return stream.poll_flush(context).map_ok(|()| None);
                 }
-                let count = ready!(Pin::new(&mut **stream).poll_write(context, &unsent.bytes))?;
+                let count = ready!(stream.poll_write(context, &unsent.bytes))?;
                 if count == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }
@@ -440,7 +433,7 @@ impl Writing {
                 unsent.pace.advance(count, Instant::now());
                 Poll::Ready(Ok(Some(count)))
             });
-            match self.within_timeout(*request_pool, step).await? {
+            match self.within_timeout(sink.request_pool, step).await? {
                 None => return Ok(written),
                 Some(count) => written += count,
             }

@@ -104,24 +104,16 @@ impl Scan {
         let shared = &self.walk.shared;
         let tid = header.value.tid;
         let damage = header.damage.inspect(|error| shared.report(error));
-        // Copied, so that the caller does not keep the read buffer alive.
-        let Metadata {
-            status,
-            user,
-            description,
-            extension,
-        } = header.value.metadata;
+        let stored = header.value.metadata;
         let view = shared.view.read();
-        let status = if tid <= view.summary.pack.tid {
-            b'p'
-        } else {
-            status
-        };
+        let is_packed = tid <= view.summary.pack.tid;
+        let status = if is_packed { b'p' } else { stored.status };
+        // Copied, so that the caller does not keep the read buffer alive.
         let metadata = Metadata {
             status,
-            user: user.to_vec().into(),
-            description: description.to_vec().into(),
-            extension: extension.to_vec().into(),
+            user: stored.user.to_vec().into(),
+            description: stored.description.to_vec().into(),
+            extension: stored.extension.to_vec().into(),
         };
         Ok(Some(Transaction {
             tid,

@@ -107,18 +107,11 @@ async fn dial(address: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Stream>> {
         stream.set_nodelay(true)?;
         Box::new(stream)
     };
-    let Some(Tls {
-        config,
-        server_name,
-    }) = tls.cloned()
-    else {
+    let Some(tls) = tls.cloned() else {
         return Ok(stream);
     };
-    Ok(Box::new(
-        TlsConnector::from(config)
-            .connect(server_name, stream)
-            .await?,
-    ))
+    let connecting = TlsConnector::from(tls.config).connect(tls.server_name, stream);
+    Ok(Box::new(connecting.await?))
 }
 
 impl Client {
