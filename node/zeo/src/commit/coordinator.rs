@@ -59,10 +59,8 @@ impl Coordinator {
             previous,
             tid: self.last,
             metadata: Metadata {
-                status: b' ',
-                user: Bytes::new(),
                 description: Bytes::from_static(NEW_HISTORY_DESCRIPTION),
-                extension: Bytes::new(),
+                ..Metadata::default()
             },
             new_objects: 0,
             stage: None,
