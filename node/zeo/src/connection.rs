@@ -464,32 +464,23 @@ impl Connection {
         Ok(())
     }
 
+    fn log(&self, severity: Severity, message: impl std::fmt::Display) {
+        self.shared.log.write(severity, &self.label, message);
+    }
+
     fn log_end(&self, why: &Failure) {
-        let Shared {
-            log,
-            metrics,
-            options,
-            ..
-        } = &*self.shared;
+        let metrics = &self.shared.metrics;
         if self.mailbox.close_reason() == TIMED_OUT {
             metrics.timeouts.inc();
-            let seconds = options.transaction_timeout.as_secs_f64();
+            let seconds = self.shared.options.transaction_timeout.as_secs_f64();
             let message = format!("Transaction timeout after {seconds} seconds");
-            log.write(Severity::Critical, &self.label, message);
+            self.log(Severity::Critical, message);
         } else if !matches!(why, Failure::Closed(_)) {
             metrics.protocol_errors.inc();
-            log.write(
-                Severity::Warning,
-                &self.label,
-                format!("closing the connection: {why}"),
-            );
+            self.log(Severity::Warning, format!("closing the connection: {why}"));
         } else if self.subscription.is_some() {
             let during = self.open.as_ref().map_or("", |_| " during a transaction");
-            log.write(
-                Severity::Info,
-                &self.label,
-                format!("disconnected{during}: {why}"),
-            );
+            self.log(Severity::Info, format!("disconnected{during}: {why}"));
         }
     }
 }

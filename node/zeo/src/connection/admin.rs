@@ -70,7 +70,7 @@ impl Connection {
             } else {
                 "the import ended"
             };
-            self.shared.log.write(Severity::Info, &self.label, message);
+            self.log(Severity::Info, message);
         }
         Ok(Some(previous.into()))
     }

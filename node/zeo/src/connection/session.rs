@@ -36,7 +36,7 @@ impl Connection {
         let served = &shared.options.storage;
         if storage.as_str() != Some(served) {
             let problem = format!("unknown storage: {storage}; this server has {served:?}");
-            shared.log.write(Severity::Warning, &self.label, &problem);
+            self.log(Severity::Warning, &problem);
             return Err(value_error(problem).into());
         }
         self.writable = !args.value(1).is_true();
@@ -52,9 +52,7 @@ impl Connection {
         } else {
             "read-only"
         };
-        shared
-            .log
-            .write(Severity::Info, &self.label, format!("connected {mode}"));
+        self.log(Severity::Info, format!("connected {mode}"));
         Ok(Some(self.seen.into()))
     }
 

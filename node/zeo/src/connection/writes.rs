@@ -159,9 +159,7 @@ impl Connection {
             "the transaction will fail at its vote: {}",
             exception.message()
         );
-        self.shared
-            .log
-            .write(Severity::Warning, &self.label, message);
+        self.log(Severity::Warning, message);
         if let Some(open) = &mut self.open {
             open.draft = Err(exception);
         }
