@@ -69,19 +69,21 @@ impl fmt::Display for Summary {
 
 /// Counts the findings of one kind, and keeps the first.
 #[derive(Default)]
-pub(crate) struct Findings {
+pub(crate) struct Findings<T = String> {
     pub count: u64,
-    pub first: String,
+    pub first: T,
 }
 
-impl Findings {
-    pub fn add(&mut self, finding: String) {
+impl<T> Findings<T> {
+    pub fn add(&mut self, finding: T) {
         if self.count == 0 {
             self.first = finding;
         }
         self.count += 1;
     }
+}
 
+impl Findings {
     pub fn summary(&self, kind: &str) -> Option<String> {
         let Self { count, first } = self;
         (*count > 0).then(|| format!("{kind}: {count} (the first: {first})"))

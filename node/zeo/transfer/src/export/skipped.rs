@@ -1,6 +1,6 @@
 //! What an export leaves out, and whether that affects the current state or only the history.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use standby_zeo_protocol::{Oid, Tid};
 
@@ -47,15 +47,10 @@ impl Skipped {
             "the export is incomplete; damaged parts left out: {}; {effect}",
             self.count
         )];
-        let current: BTreeSet<_> = self
-            .current
-            .into_iter()
-            .map(|(oid, tid)| (Some(oid), tid))
-            .collect();
         self.listed.sort_by_key(|damage| (damage.tid, damage.oid));
         lines.extend(self.listed.iter().map(|damage| {
-            let is_current = current.contains(&(damage.oid, damage.tid));
-            let place = if is_current {
+            let current = damage.oid.and_then(|oid| self.current.get(&oid));
+            let place = if current == Some(&damage.tid) {
                 "the current state"
             } else {
                 "the history"

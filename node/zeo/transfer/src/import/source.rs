@@ -18,6 +18,7 @@ use crate::TransferError;
 use crate::blobs::{self, Layout};
 use crate::error::AtPath;
 use crate::progress::Progress;
+use crate::summary::Findings;
 
 pub(super) struct Source {
     options: ImportOptions,
@@ -59,21 +60,10 @@ pub(super) enum Blob {
     Missing(PathBuf),
 }
 
-/// Counts the records with one tolerated problem.
-#[derive(Default)]
-struct Tally {
-    count: u64,
-    first: u64,
-}
+/// Counts the records with one tolerated problem, and keeps the offset of the first.
+type Tally = Findings<u64>;
 
 impl Tally {
-    fn add(&mut self, offset: u64) {
-        if self.count == 0 {
-            self.first = offset;
-        }
-        self.count += 1;
-    }
-
     fn warning(&self, problem: &str) -> Option<String> {
         let Self { count, first } = self;
         (*count > 0).then(|| format!("{problem}: {count}, the first at offset {first}"))
