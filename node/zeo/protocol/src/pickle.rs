@@ -30,15 +30,9 @@ pub(crate) fn peek_record(start: &[u8]) -> Option<([u8; 8], &[u8])> {
             Err(_) => break rest,
         }
     };
-    let [
-        opcode::BINBYTES | opcode::BINSTRING,
-        _,
-        _,
-        _,
-        _,
-        record @ ..,
-    ] = unfinished
-    else {
+    // The record follows an opcode and a length of four bytes.
+    let (header, record) = unfinished.split_first_chunk::<5>()?;
+    let [opcode::BINBYTES | opcode::BINSTRING, ..] = header else {
         return None;
     };
     Some((strings.get(1)?[..].try_into().ok()?, record))

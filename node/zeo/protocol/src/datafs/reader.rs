@@ -46,17 +46,10 @@ pub struct Reader<F> {
 }
 
 /// The IDs of one transaction. They differ only if it is renumbered.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Ids {
     stored: Tid,
     assigned: Tid,
-}
-
-impl Ids {
-    const NONE: Self = Self {
-        stored: Tid::ZERO,
-        assigned: Tid::ZERO,
-    };
 }
 
 impl<F: Read + Seek> Reader<F> {
@@ -79,14 +72,14 @@ impl<F: Read + Seek> Reader<F> {
             source,
             magic: magic.ok_or(FileError::Magic)?,
             size,
-            ids: Ids::NONE,
+            ids: Ids::default(),
             renumbered: None,
             transaction: 0,
             record: 0,
             records_end: 0,
             next_transaction: Magic::LEN,
             unfinished: None,
-            start: (Magic::LEN, Ids::NONE),
+            start: (Magic::LEN, Ids::default()),
         })
     }
 
@@ -144,14 +137,14 @@ impl<F: Read + Seek> Reader<F> {
 
     /// Moves back to the start of the file, without taking in what was appended.
     pub fn restart(&mut self) {
-        self.start = (Magic::LEN, Ids::NONE);
+        self.start = (Magic::LEN, Ids::default());
         (self.next_transaction, self.ids) = self.start;
         (self.record, self.records_end) = (0, 0);
     }
 
     /// Moves back to the start of the transaction that was read last.
     pub fn repeat_transaction(&mut self) -> Result<Option<Transaction>, FileError> {
-        (self.next_transaction, self.ids) = (self.transaction.max(Magic::LEN), Ids::NONE);
+        (self.next_transaction, self.ids) = (self.transaction.max(Magic::LEN), Ids::default());
         self.next_transaction()
     }
 

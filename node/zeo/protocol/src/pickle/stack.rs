@@ -24,6 +24,7 @@ enum Entry {
     Saved(Value, usize),
 }
 
+#[derive(Default)]
 pub(super) struct Stack {
     slots: Vec<Slot>,
     marks: Vec<usize>,
@@ -39,14 +40,9 @@ pub(super) struct Stack {
 impl Stack {
     pub fn new(elements_max: usize, depth_max: usize) -> Self {
         Self {
-            slots: Vec::new(),
-            marks: Vec::new(),
-            memo: None,
-            puts: 0,
-            copy_bytes_left: 0,
-            elements: 0,
             elements_max,
             depth_max,
+            ..Self::default()
         }
     }
 

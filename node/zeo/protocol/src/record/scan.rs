@@ -51,6 +51,7 @@ impl Memo {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Scanner {
     stack: Vec<Item>,
     marks: Vec<usize>,
@@ -65,12 +66,9 @@ pub(super) struct Scanner {
 impl Scanner {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self {
-            stack: Vec::new(),
-            marks: Vec::new(),
-            memo: Memo::default(),
             pickles_left: 2,
-            window_bytes: 0,
             bytes_max,
+            ..Self::default()
         }
     }
 
