@@ -217,23 +217,29 @@ impl Term {
         reader: &Reader,
     ) -> Result<Range<u64>, ReplicationError> {
         loop {
-            let reserved = reader.info().next_oid;
-            // The state may already hold the reservations of a later primary.
-            if !self.is_open() {
-                return Err(ReplicationError::RoleLost);
-            }
-            {
-                let mut state = self.state.lock();
-                let allocation = state.coordinator.allocate(count, reserved);
-                if let Some(command) = allocation.reserve {
-                    self.writer.submit(command.encode())?;
-                }
-                if let Some(oids) = allocation.oids {
-                    return Ok(oids);
-                }
+            if let Some(oids) = self.allocate(count, reader)? {
+                return Ok(oids);
             }
             self.writer.flush().await?;
         }
+    }
+
+    fn allocate(
+        &self,
+        count: u64,
+        reader: &Reader,
+    ) -> Result<Option<Range<u64>>, ReplicationError> {
+        let reserved = reader.info().next_oid;
+        // The state may already hold the reservations of a later primary.
+        if !self.is_open() {
+            return Err(ReplicationError::RoleLost);
+        }
+        let mut state = self.state.lock();
+        let allocation = state.coordinator.allocate(count, reserved);
+        if let Some(command) = allocation.reserve {
+            self.writer.submit(command.encode())?;
+        }
+        Ok(allocation.oids)
     }
 
     /// Takes the lock from holders whose time is up, and reports those that keep it long. Never returns.

@@ -59,8 +59,10 @@ impl Coordinator {
             previous,
             tid: self.last,
             metadata: Metadata {
+                status: b' ',
+                user: Bytes::new(),
                 description: Bytes::from_static(NEW_HISTORY_DESCRIPTION),
-                ..Metadata::default()
+                extension: Bytes::new(),
             },
             new_objects: 0,
             stage: None,

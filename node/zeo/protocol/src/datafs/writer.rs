@@ -98,10 +98,18 @@ pub struct Writer<F> {
 impl<F: Read + Write + Seek> Writer<F> {
     /// Starts an empty file.
     pub fn new(file: F, magic: Magic) -> Self {
-        let mut writer = Self::append(file, 0, Tid::ZERO, Index::default());
-        writer.sink.buffer = magic.bytes().to_vec();
-        writer.withheld = None;
-        writer
+        let sink = Sink {
+            file,
+            written: 0,
+            buffer: magic.bytes().to_vec(),
+        };
+        Self {
+            sink,
+            index: Index::default(),
+            tid: Tid::ZERO,
+            transaction: None,
+            withheld: None,
+        }
     }
 
     /// Continues a file of `size` bytes that ends with the transaction `tid`. Until
