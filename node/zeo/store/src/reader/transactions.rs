@@ -19,8 +19,6 @@ pub struct Transaction {
     pub tid: Tid,
     /// Its metadata. The status is `p` up to the last pack's tid.
     pub metadata: Metadata,
-    /// The number of its records, including any that a pack has removed but not reclaimed.
-    pub records: u64,
     /// Its size on disk, without blobs.
     pub size: u64,
     /// Whether it is neither packed nor in a hole.
@@ -106,29 +104,20 @@ impl Scan {
         let shared = &self.walk.shared;
         let tid = header.value.tid;
         let damage = header.damage.inspect(|error| shared.report(error));
-        // Copied, so that the caller does not keep the read buffer alive.
-        let Metadata {
-            status,
-            user,
-            description,
-            extension,
-        } = header.value.metadata;
+        let stored = header.value.metadata;
         let view = shared.view.read();
-        let status = if tid <= view.summary.pack.tid {
-            b'p'
-        } else {
-            status
-        };
+        let is_packed = tid <= view.summary.pack.tid;
+        let status = if is_packed { b'p' } else { stored.status };
+        // Copied, so that the caller does not keep the read buffer alive.
         let metadata = Metadata {
             status,
-            user: user.to_vec().into(),
-            description: description.to_vec().into(),
-            extension: extension.to_vec().into(),
+            user: stored.user.to_vec().into(),
+            description: stored.description.to_vec().into(),
+            extension: stored.extension.to_vec().into(),
         };
         Ok(Some(Transaction {
             tid,
             metadata,
-            records: extent.records,
             size: extent.len,
             undoable: status != b'p' && view.holes.containing(tid).is_none() && damage.is_none(),
             damage: damage.map(|error| error.to_string()),
