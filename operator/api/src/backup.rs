@@ -226,38 +226,33 @@ pub struct WorkloadIdentity {
 
 /// When base backups are taken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "BaseSchedule::default")]
 pub struct BaseSchedule {
     /// A five-field cron expression, or a macro such as @daily.
-    #[serde(default = "base_schedule_default")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: String,
     /// IANA time zone of the schedule, such as Europe/Berlin.
-    #[serde(default = "time_zone_default")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
 }
 
 /// When backups are verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "VerifySchedule::default")]
 pub struct VerifySchedule {
     /// Whether to verify on schedule. A requested verification runs either way.
-    #[serde(default = "enabled_default")]
     pub enabled: bool,
     /// A five-field cron expression, or a macro such as @weekly.
-    #[serde(default = "verify_schedule_default")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: String,
     /// IANA time zone of the schedule, such as Europe/Berlin.
-    #[serde(default = "time_zone_default")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: String,
     /// Storage class of the temporary volume. Defaults to spec.storage.storageClassName. A class with
     /// reclaimPolicy Retain keeps one volume for every verification.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub storage_class_name: Option<String>,
 }
@@ -265,8 +260,8 @@ pub struct VerifySchedule {
 impl Default for BaseSchedule {
     fn default() -> Self {
         Self {
-            schedule: base_schedule_default(),
-            time_zone: time_zone_default(),
+            schedule: "0 2 * * *".into(),
+            time_zone: "UTC".into(),
         }
     }
 }
@@ -274,9 +269,9 @@ impl Default for BaseSchedule {
 impl Default for VerifySchedule {
     fn default() -> Self {
         Self {
-            enabled: enabled_default(),
-            schedule: verify_schedule_default(),
-            time_zone: time_zone_default(),
+            enabled: true,
+            schedule: "0 4 * * 0".into(),
+            time_zone: "UTC".into(),
             storage_class_name: None,
         }
     }
@@ -302,20 +297,4 @@ fn archive_interval_default() -> String {
 
 fn retention_default() -> String {
     "168h".into()
-}
-
-fn base_schedule_default() -> String {
-    "0 2 * * *".into()
-}
-
-fn verify_schedule_default() -> String {
-    "0 4 * * 0".into()
-}
-
-fn time_zone_default() -> String {
-    "UTC".into()
-}
-
-fn enabled_default() -> bool {
-    true
 }

@@ -3,6 +3,9 @@
 //!
 //! The crate has the types, their schemas and their CEL validation rules, and no Kubernetes client.
 //! It is internal: the API is the manifests in `crds/`, which [`crds`] generates.
+//!
+//! A struct's `#[serde(default = "…")]` names the struct, because `KubeSchema` copies that attribute to
+//! structs of its own, which lack `Default`.
 
 #![forbid(unsafe_code)]
 

@@ -45,17 +45,15 @@ pub struct Placement {
 
 /// How strictly the pods are spread.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "Spread::default")]
 pub struct Spread {
     /// Spread across hosts. Exclusive: a pod stays pending rather than share a host, which makes an
     /// autoscaler add one. Required: pods share a host only if no other can take them, and move
     /// apart once one can. Preferred: best effort.
-    #[serde(default = "required")]
     pub hosts: SpreadPolicy,
     /// Spread across zones (the topology.kubernetes.io/zone label). Exclusive: a pod stays pending
     /// rather than share a zone. Required: a pod stays pending rather than skew the spread.
     /// Preferred: best effort.
-    #[serde(default = "preferred")]
     pub zones: SpreadPolicy,
 }
 
@@ -73,16 +71,8 @@ pub enum SpreadPolicy {
 impl Default for Spread {
     fn default() -> Self {
         Self {
-            hosts: required(),
-            zones: preferred(),
+            hosts: SpreadPolicy::Required,
+            zones: SpreadPolicy::Preferred,
         }
     }
-}
-
-fn required() -> SpreadPolicy {
-    SpreadPolicy::Required
-}
-
-fn preferred() -> SpreadPolicy {
-    SpreadPolicy::Preferred
 }

@@ -7,20 +7,17 @@ use serde::{Deserialize, Serialize};
 
 /// Background verification of every copy. Changing it restarts no pod.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "Scrub::default")]
 pub struct Scrub {
     /// Whether nodes verify their data regularly. Requested scrubs and rebuilds run either way.
-    #[serde(default = "enabled_default")]
     pub enabled: bool,
     /// How often each node verifies its data. Between 1m and 8760h.
-    #[serde(default = "interval_default")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+(d|h|m|s))+$')").message(Message::Expression(
         "'interval must be a duration in d, h, m or s, such as 7d, was \"' + self + '\"'".into()
     )))]
     pub interval: String,
     /// How fast each node reads while it verifies; at least 64Ki.
-    #[serde(default = "bytes_per_second_default")]
     #[schemars(schema_with = "crate::schemas::quantity_text")]
     #[x_kube(validation = Rule::new("isQuantity(self) && quantity(self).compareTo(quantity('64Ki')) >= 0").message(Message::Expression(
         "'bytesPerSecond must be a quantity of at least 64Ki, such as 8Mi, was \"' + self + '\"'".into()
@@ -31,23 +28,11 @@ pub struct Scrub {
 impl Default for Scrub {
     fn default() -> Self {
         Self {
-            enabled: enabled_default(),
-            interval: interval_default(),
-            bytes_per_second: bytes_per_second_default(),
+            enabled: true,
+            interval: "168h".into(),
+            bytes_per_second: Quantity("8Mi".into()),
         }
     }
-}
-
-fn enabled_default() -> bool {
-    true
-}
-
-fn interval_default() -> String {
-    "168h".into()
-}
-
-fn bytes_per_second_default() -> Quantity {
-    Quantity("8Mi".into())
 }
 
 /// What the scrubs of one node have found.

@@ -6,14 +6,12 @@ use serde::{Deserialize, Serialize};
 
 /// Settings of the ZEO interface.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "ZeoOptions::default")]
 pub struct ZeoOptions {
     /// Wire encoding. Pickle: every ZEO 5 and 6 client supports it. Msgpack: every client needs the
     /// msgpack package, and hangs without it.
-    #[serde(default)]
     pub encoding: ZeoEncoding,
     /// The storage name that clients ask for. May contain letters, digits, '.', '_' and '-'.
-    #[serde(default = "storage_name_default")]
     #[schemars(length(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._-]+$')").message(Message::Expression(
         "'storageName may contain only letters, digits and . _ -, was \"' + self + '\"'".into()
@@ -21,7 +19,6 @@ pub struct ZeoOptions {
     pub storage_name: String,
     /// How long a client may hold the commit lock before it is disconnected, such as 30s or 5m.
     /// Between 1s and 24h.
-    #[serde(default = "transaction_timeout_default")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("self.matches('^([0-9]+([.][0-9]+)?(h|m|s|ms))+$')").message(Message::Expression(
         "'transactionTimeout must be a duration with a unit, such as 30s or 5m, was \"' + self + '\"'".into()
@@ -29,18 +26,12 @@ pub struct ZeoOptions {
     pub transaction_timeout: String,
     /// What a node copies when it resyncs. Full: every revision it lacks. Fast: only current
     /// revisions, which leaves holes in that node's history; undo does not reach past them.
-    #[serde(default)]
     pub recovery: ZeoRecovery,
     /// Whether the primary merges conflicting changes of BTrees buckets and sets. If false, clients
     /// merge them, which holds up other commits. True if unset.
-    #[serde(
-        default,
-        rename = "mergeBTrees",
-        skip_serializing_if = "Option::is_none"
-    )]
+    #[serde(rename = "mergeBTrees", skip_serializing_if = "Option::is_none")]
     pub merge_btrees: Option<bool>,
     /// Packing, which removes old revisions and unreachable objects.
-    #[serde(default)]
     pub pack: ZeoPack,
 }
 
@@ -66,25 +57,23 @@ pub enum ZeoRecovery {
 
 /// Packing, which removes old revisions and unreachable objects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "ZeoPack::default")]
 pub struct ZeoPack {
     /// When the primary packs, as a five-field cron expression in UTC or a macro such as @weekly.
     /// If unset, only clients start a pack.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = crate::schemas::cron_rule())]
     pub schedule: Option<String>,
     /// Days of history that a scheduled pack keeps for undo.
-    #[serde(default = "keep_days_default")]
     #[schemars(range(min = 0, max = 36_500))]
     pub keep_days: i32,
     /// Whether a pack, scheduled or not, removes unreachable objects. Turn it off if other
     /// databases hold references into this one.
-    #[serde(default = "garbage_collection_default")]
     pub garbage_collection: bool,
     /// Lets a pack go on when a referenced object is missing, instead of failing. It then deletes
     /// everything that was reachable only through that object.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub allow_dangling_references: bool,
 }
 
@@ -92,8 +81,8 @@ impl Default for ZeoOptions {
     fn default() -> Self {
         Self {
             encoding: ZeoEncoding::default(),
-            storage_name: storage_name_default(),
-            transaction_timeout: transaction_timeout_default(),
+            storage_name: "1".into(),
+            transaction_timeout: "300s".into(),
             recovery: ZeoRecovery::default(),
             merge_btrees: None,
             pack: ZeoPack::default(),
@@ -105,25 +94,9 @@ impl Default for ZeoPack {
     fn default() -> Self {
         Self {
             schedule: None,
-            keep_days: keep_days_default(),
-            garbage_collection: garbage_collection_default(),
+            keep_days: 7,
+            garbage_collection: true,
             allow_dangling_references: false,
         }
     }
-}
-
-fn storage_name_default() -> String {
-    "1".into()
-}
-
-fn transaction_timeout_default() -> String {
-    "300s".into()
-}
-
-fn keep_days_default() -> i32 {
-    7
-}
-
-fn garbage_collection_default() -> bool {
-    true
 }

@@ -6,32 +6,26 @@ use serde::{Deserialize, Serialize};
 
 /// Failover policy and failure detection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "Failover::default")]
 pub struct Failover {
     /// Automatic: the operator promotes the synchronous standby. Manual: the operator reports the
     /// failure and waits for the standby.dev/promote annotation.
-    #[serde(default)]
     pub mode: FailoverMode,
     /// Failure detection thresholds.
-    #[serde(default)]
     pub detection: Detection,
     /// How long a host may be unreachable before its pod is recreated on another host, in
     /// milliseconds. The pod keeps its volume if that is usable there. It gets an empty volume only
     /// if the host's Node object is gone and other nodes are in sync.
-    #[serde(default = "replace_after_ms_default")]
     #[schemars(range(min = 1_000, max = 86_400_000))]
     pub replace_after_ms: i64,
     /// Preferred location of the primary. Ranks the in-sync candidates; a primary running elsewhere
     /// is switched back during a maintenance window.
-    #[serde(default)]
     pub preference: Preference,
     /// Rate limit for failovers based on suspicion. A primary whose container or pod is known to be
     /// gone is always failed over.
-    #[serde(default)]
     pub limit: FailoverLimit,
     /// Moves the role of a standby or primary that is much slower than another node. In Manual mode
     /// the primary is never moved. Slow nodes are reported either way.
-    #[serde(default = "replace_slow_nodes_default")]
     pub replace_slow_nodes: bool,
 }
 
@@ -40,10 +34,10 @@ impl Default for Failover {
         Self {
             mode: FailoverMode::default(),
             detection: Detection::default(),
-            replace_after_ms: replace_after_ms_default(),
+            replace_after_ms: 60_000,
             preference: Preference::default(),
             limit: FailoverLimit::default(),
-            replace_slow_nodes: replace_slow_nodes_default(),
+            replace_slow_nodes: true,
         }
     }
 }
@@ -60,7 +54,7 @@ pub enum FailoverMode {
 
 /// Failure detection thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "Detection::default")]
 #[x_kube(
     validation = Rule::new("self.silenceMinMs <= self.silenceMaxMs")
         .field_path(".silenceMinMs")
@@ -72,26 +66,21 @@ pub enum FailoverMode {
 pub struct Detection {
     /// Interval between heartbeats from the operator to each node, in milliseconds. Between nodes, the
     /// interval is fixed.
-    #[serde(default = "heartbeat_interval_ms_default")]
     #[schemars(range(min = 20, max = 5_000))]
     pub heartbeat_interval_ms: i64,
     /// Threshold of the phi accrual failure detector. 8 means one false positive in 10^8 heartbeats
     /// at the observed timing.
-    #[serde(default = "phi_default")]
     #[schemars(range(min = 1, max = 16))]
     pub phi: i32,
     /// Minimum time without a heartbeat before a node is suspected, in milliseconds. Must be at
     /// least twice heartbeatIntervalMs and at most silenceMaxMs.
-    #[serde(default = "silence_min_ms_default")]
     #[schemars(range(min = 100, max = 60_000))]
     pub silence_min_ms: i64,
     /// Time without a heartbeat after which a node is always suspected, in milliseconds.
-    #[serde(default = "silence_max_ms_default")]
     #[schemars(range(min = 200, max = 600_000))]
     pub silence_max_ms: i64,
     /// How long the primary's commit index may stall while writes are waiting before the primary
     /// counts as failed, in milliseconds. Detects a dead or hung disk.
-    #[serde(default = "stuck_writes_ms_default")]
     #[schemars(range(min = 500, max = 600_000))]
     pub stuck_writes_ms: i64,
 }
@@ -115,14 +104,12 @@ pub struct Preference {
 /// Rate limit for failovers without proof that the primary has terminated. A primary whose
 /// container or pod is known to be gone is always failed over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "FailoverLimit::default")]
 pub struct FailoverLimit {
     /// Further failovers are delayed once this many have happened within withinMs.
-    #[serde(default = "failover_count_default")]
     #[schemars(range(min = 1, max = 10))]
     pub count: i32,
     /// Length of the rate limit's window, in milliseconds.
-    #[serde(default = "failover_within_ms_default")]
     #[schemars(range(min = 1_000, max = 86_400_000))]
     pub within_ms: i64,
 }
@@ -168,8 +155,8 @@ pub struct MaintenanceWindow {
 impl Default for FailoverLimit {
     fn default() -> Self {
         Self {
-            count: failover_count_default(),
-            within_ms: failover_within_ms_default(),
+            count: 5,
+            within_ms: 600_000,
         }
     }
 }
@@ -177,51 +164,15 @@ impl Default for FailoverLimit {
 impl Default for Detection {
     fn default() -> Self {
         Self {
-            heartbeat_interval_ms: heartbeat_interval_ms_default(),
-            phi: phi_default(),
-            silence_min_ms: silence_min_ms_default(),
-            silence_max_ms: silence_max_ms_default(),
-            stuck_writes_ms: stuck_writes_ms_default(),
+            heartbeat_interval_ms: 250,
+            phi: 8,
+            silence_min_ms: 1_000,
+            silence_max_ms: 5_000,
+            stuck_writes_ms: 3_000,
         }
     }
 }
 
-fn failover_count_default() -> i32 {
-    5
-}
-
-fn failover_within_ms_default() -> i64 {
-    600_000
-}
-
 fn time_zone_default() -> String {
     "UTC".into()
-}
-
-fn heartbeat_interval_ms_default() -> i64 {
-    250
-}
-
-fn phi_default() -> i32 {
-    8
-}
-
-fn silence_min_ms_default() -> i64 {
-    1_000
-}
-
-fn silence_max_ms_default() -> i64 {
-    5_000
-}
-
-fn stuck_writes_ms_default() -> i64 {
-    3_000
-}
-
-fn replace_slow_nodes_default() -> bool {
-    true
-}
-
-fn replace_after_ms_default() -> i64 {
-    60_000
 }

@@ -155,19 +155,18 @@ impl ServiceType {
 
 /// The NetworkPolicy for the cluster's pods.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default = "NetworkPolicyOptions::default")]
 pub struct NetworkPolicyOptions {
     /// Whether the operator manages a NetworkPolicy for the cluster.
-    #[serde(default = "network_policy_enabled_default")]
     pub enabled: bool,
     /// Sources allowed to connect as clients. If empty, all are allowed where clients need a
     /// certificate or a password. Otherwise only the cluster's own namespace is.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub clients_from: Vec<NetworkSource>,
     /// Allows the egress that nodes need, and thereby denies all other egress. For namespaces that
     /// deny egress by default. If false, the policy does not restrict egress.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub egress: bool,
 }
 
@@ -198,13 +197,9 @@ pub struct NetworkSource {
 impl Default for NetworkPolicyOptions {
     fn default() -> Self {
         Self {
-            enabled: network_policy_enabled_default(),
+            enabled: true,
             clients_from: Vec::new(),
             egress: false,
         }
     }
-}
-
-fn network_policy_enabled_default() -> bool {
-    true
 }
