@@ -84,7 +84,6 @@ pub fn report(
         received_bytes: report.received_bytes,
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
-        version: report.version,
         capabilities: Capabilities {
             level_max: report.level_max,
         },
@@ -156,7 +155,6 @@ fn scrub(scrub: v1::ScrubReport) -> ScrubReport {
         pass: scrub.pass.map(|pass| ScrubPass {
             verified_bytes: pass.verified_bytes,
             total_bytes: pass.total_bytes,
-            paused: pass.paused,
         }),
         answered: scrub.answered,
         last_clean: timestamp(scrub.last_clean_unix),

@@ -177,8 +177,6 @@ pub struct NodeReport {
     pub storage: StorageReport,
     /// The bytes that this run has received from primaries. Zero if the node does not report it.
     pub received_bytes: u64,
-    /// The version of the node binary.
-    pub version: String,
     /// What the node's build supports.
     pub capabilities: Capabilities,
     /// The format level stored on the volume.

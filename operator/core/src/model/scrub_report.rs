@@ -30,8 +30,6 @@ pub struct ScrubPass {
     pub verified_bytes: u64,
     /// An estimate, which is never below `verified_bytes`.
     pub total_bytes: u64,
-    /// The pass is waiting for a snapshot transfer to end.
-    pub paused: bool,
 }
 
 /// A damaged file.

@@ -160,7 +160,6 @@ fn a_request_shows_progress_and_keeps_its_findings_across_the_repair_and_new_ope
     scrub(&mut observation, 2).pass = Some(ScrubPass {
         verified_bytes: 5,
         total_bytes: 10,
-        paused: false,
     });
     *scrub(&mut observation, 3) = damaged("x");
     let found = "found damage on db-3 (tables/7: bad checksum)";

@@ -130,7 +130,6 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         forwards: false,
         refused_command: None,
         feed: FeedReport::default(),
-        version: "0.1.0".into(),
     }
 }
 

@@ -250,7 +250,6 @@ impl Operator {
             forwards: false,
             refused_command: None,
             feed: FeedReport::default(),
-            version: "0.1.0".into(),
         }
     }
 

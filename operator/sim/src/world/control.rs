@@ -212,7 +212,6 @@ impl<W: Workload> World<W> {
             pressure: Pressure::default(),
             applying: Micros(0),
             syncing: Micros(0),
-            version: String::new(),
             view: status.view.map(View::without_loss),
         })
     }

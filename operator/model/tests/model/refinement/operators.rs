@@ -144,7 +144,6 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         sync_latency: None,
         pressure: Pressure::default(),
         syncing: Micros(0),
-        version: String::new(),
     }
 }
 
