@@ -13,12 +13,6 @@ pub mod session;
 
 pub use convert::ConvertError;
 
-/// The port a node serves clients on.
-pub const CLIENT_PORT: u16 = 2379;
-/// The port on which the primary serves ZEO clients for reading and writing.
-pub const ZEO_READ_WRITE_PORT: u16 = 8100;
-/// The port on which every node serves read-only ZEO clients.
-pub const ZEO_READ_ONLY_PORT: u16 = 8101;
 /// The port a node serves its peers on.
 pub const PEER_PORT: u16 = 2380;
 /// The port a node serves the operator on.

@@ -25,6 +25,10 @@ pub const HA_PORT: u16 = 2384;
 /// stands in for a relay, some network plugins need each port of the Service to have the same number
 /// on both.
 pub const MEMBER_PORTS: [u16; 3] = [2385, 2386, 2387];
+/// The port on which the primary serves ZEO clients for reading and writing.
+pub const ZEO_READ_WRITE_PORT: u16 = 8100;
+/// The port on which every node serves read-only ZEO clients.
+pub const ZEO_READ_ONLY_PORT: u16 = 8101;
 
 /// The limits of DNS names (RFC 1035 §2.3.4).
 const NAME_BYTES_MAX: usize = 253;

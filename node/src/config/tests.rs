@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use standby_control::{ZEO_READ_ONLY_PORT, ZEO_READ_WRITE_PORT};
+use standby_core::route::{ZEO_READ_ONLY_PORT, ZEO_READ_WRITE_PORT};
 use standby_etcd::interface::Quota;
 
 use super::*;

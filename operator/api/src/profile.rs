@@ -46,10 +46,10 @@ const ETCD: Profile = Profile {
 
 const ZEO: Profile = Profile {
     name: "zeo",
-    read_write_port: zeo::READ_WRITE_PORT,
+    read_write_port: standby_core::route::ZEO_READ_WRITE_PORT,
     // Replicas refuse connections on the read-write port: a client that is told "read-only" there
     // may never try that address again.
-    read_only_port: Some(zeo::READ_ONLY_PORT),
+    read_only_port: Some(standby_core::route::ZEO_READ_ONLY_PORT),
     forwarding_port: None,
     forwards_requests: false,
     disk_full_advice: Some("raise spec.storage.size, or pack the database"),

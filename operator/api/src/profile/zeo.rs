@@ -1,12 +1,11 @@
 //! Client configuration for a ZEO cluster, as `ZConfig` and as zodburi.
 
 use kube::ResourceExt;
+use standby_core::route::{ZEO_READ_ONLY_PORT, ZEO_READ_WRITE_PORT};
 
 use super::Snippet;
 use crate::cluster::{Client, StandbyCluster};
 
-pub(super) const READ_WRITE_PORT: u16 = 8100;
-pub(super) const READ_ONLY_PORT: u16 = 8101;
 pub(super) const SCHEME: &str = "zeo";
 
 /// Where the snippets expect the client Secret.
@@ -31,7 +30,7 @@ pub(super) fn snippets(cluster: &StandbyCluster) -> Vec<Snippet> {
     let target = |suffix: &str, port: u16| Target {
         address: format!("{name}-{suffix}.{namespace}.svc:{port}"),
         storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
-        read_only: port == READ_ONLY_PORT,
+        read_only: port == ZEO_READ_ONLY_PORT,
         secret: has_tls.then(|| format!("{name}-client-tls")),
     };
     let (writes, reads) = match cluster.spec.relay {
@@ -39,8 +38,8 @@ pub(super) fn snippets(cluster: &StandbyCluster) -> Vec<Snippet> {
         None => ("rw", "ro"),
     };
     let targets = [
-        target(writes, READ_WRITE_PORT),
-        target(reads, READ_ONLY_PORT),
+        target(writes, ZEO_READ_WRITE_PORT),
+        target(reads, ZEO_READ_ONLY_PORT),
     ];
     let zconfig = targets.iter().map(Target::zconfig);
     zconfig.chain(targets.iter().map(Target::uri)).collect()

@@ -1,5 +1,3 @@
-use standby_api::Interface;
-
 use super::*;
 
 #[test]
@@ -37,19 +35,8 @@ fn milli_phi_and_milliseconds_are_converted() {
 #[test]
 fn pod_ports_match_the_protocol() {
     use standby_operator_core::resources::limits;
-    let [etcd, zeo] = [Interface::Etcd, Interface::Zeo].map(Interface::profile);
-    let built = [
-        etcd.read_write_port,
-        zeo.read_write_port,
-        zeo.read_only_port.expect("ZEO has a read-only port"),
-        limits::PORT_PEER,
-        limits::PORT_CONTROL,
-        limits::PORT_PROBE,
-    ];
+    let built = [limits::PORT_PEER, limits::PORT_CONTROL, limits::PORT_PROBE];
     let state = [
-        standby_control::CLIENT_PORT,
-        standby_control::ZEO_READ_WRITE_PORT,
-        standby_control::ZEO_READ_ONLY_PORT,
         standby_control::PEER_PORT,
         standby_control::CONTROL_PORT,
         standby_control::PROBE_PORT,
