@@ -50,10 +50,16 @@ pub struct ApplyOutcome {
 }
 
 impl ApplyOutcome {
-    /// Records a certificate that is now current, and whether it had to be issued.
-    fn record(&mut self, secret: &Secret, is_issued: bool) {
+    /// Records a certificate and whether it had to be issued, or the error. Returns its Secret.
+    fn record(
+        &mut self,
+        impact: Impact,
+        result: Result<(Secret, bool), StepError>,
+    ) -> Option<Secret> {
+        let (secret, is_issued) = self.check_needed(impact, result)?;
         self.issued_any |= is_issued;
-        self.written_at = write_times(secret).chain(self.written_at).max();
+        self.written_at = write_times(&secret).chain(self.written_at).max();
+        Some(secret)
     }
 
     /// Returns the value of one result, keeping its error if it is the first.
@@ -220,33 +226,20 @@ async fn leaves(
     let name = secret::client_name(&cluster.name);
     let client = |issued: &Issued| secret::client(cluster, issued);
     let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
-    if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, client) {
-        outcome.record(&secret, issued);
-    }
+    outcome.record(Impact::Clients, client);
     let skips_nodes = Mutant::FirstCertificateStandsForAll.is_on()
         && cluster.certificates.revocation.is_some()
         && !outcome.issued_any;
     for pod in pods.iter().filter(|_| !skips_nodes) {
-        match outcome.check(node_leaf(context, cluster, authority, feed, pod).await) {
-            Some((secret, issued)) => outcome.record(&secret, issued),
-            None => outcome.pod_without_certificate = true,
-        }
+        let own = node_leaf(context, cluster, authority, feed, pod).await;
+        outcome.pod_without_certificate |= outcome.record(Impact::Indirect, own).is_none();
     }
     if cluster.backups.archive.is_some() {
         let name = secret::archiver_name(&cluster.name);
         let build = |issued: &Issued| secret::archiver(cluster, issued);
-        let own = leaf(
-            context,
-            cluster,
-            authority,
-            &name,
-            &Subject::Archiver,
-            build,
-        )
-        .await;
-        if let Some((secret, issued)) = outcome.check(own) {
-            outcome.record(&secret, issued);
-        }
+        let subject = Subject::Archiver;
+        let own = leaf(context, cluster, authority, &name, &subject, build).await;
+        outcome.record(Impact::Indirect, own);
         if let Some(feed) = feed {
             outcome.check(site_leaf(context, cluster, feed, backup::SITE).await);
         }
@@ -255,16 +248,13 @@ async fn leaves(
         let name = secret::mirror_name(&cluster.name);
         let build = |issued: &Issued| secret::mirror(cluster, issued);
         let own = leaf(context, cluster, authority, &name, &Subject::Mirror, build).await;
-        if let Some((secret, issued)) = outcome.check(own) {
-            outcome.record(&secret, issued);
-        }
+        outcome.record(Impact::Indirect, own);
     }
     let name = secret::operator_name(&cluster.name);
     let operator = |issued: &Issued| secret::operator(cluster, issued);
     let subject = Subject::Operator;
     let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
-    if let Some((own, issued)) = outcome.check(operator) {
-        outcome.record(&own, issued);
+    if let Some(own) = outcome.record(Impact::Indirect, operator) {
         outcome.tls = OperatorTls::from_secret(&own).map(Arc::new);
     }
     outcome
@@ -349,9 +339,7 @@ async fn user_leaves(
         let build = |issued: &Issued| secret::user(cluster, user, issued);
         let subject = Subject::User(user);
         let own = leaf(context, cluster, authority, &name, &subject, build).await;
-        if let Some((secret, issued)) = outcome.check_needed(Impact::Clients, own) {
-            outcome.record(&secret, issued);
-        }
+        outcome.record(Impact::Clients, own);
     }
 }
 
