@@ -9,8 +9,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use kube::api::{Api, Patch, PatchParams};
-use kube::{Client, Resource, ResourceExt};
+use kube::{Api, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -273,39 +272,6 @@ fn is_rejection(error: &kube::Error) -> bool {
 
 fn is_conflict(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_conflict() || status.is_already_exists())
-}
-
-/// What an apply does with fields that another client has set.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OnConflict {
-    /// Take them over. Only for an object that is known to be the cluster's.
-    Overwrite,
-    /// Fail, because an object that was expected to be absent would be another's.
-    Fail,
-}
-
-/// Applies the complete desired state of an object with server-side apply.
-pub async fn apply<K>(
-    client: &Client,
-    object: &K,
-    on_conflict: OnConflict,
-    policy: CallPolicy,
-) -> Result<K, ApiError>
-where
-    K: Resource<Scope = k8s_openapi::NamespaceResourceScope, DynamicType = ()>
-        + Serialize
-        + DeserializeOwned
-        + Clone
-        + Debug,
-{
-    let namespace = object.namespace().unwrap_or_default();
-    let name = object.name_any();
-    let api: Api<K> = Api::namespaced(client.clone(), &namespace);
-    let mut params = PatchParams::apply(MANAGER);
-    params.force = on_conflict == OnConflict::Overwrite;
-    let what = format!("apply {} {name}", K::kind(&()));
-    let patch = Patch::Apply(object);
-    call_hedged(policy, what, || api.patch(&name, &params, &patch)).await
 }
 
 #[cfg(test)]

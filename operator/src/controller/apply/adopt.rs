@@ -3,8 +3,7 @@
 //! the exception: they lose their owner.
 
 use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::ResourceExt;
-use kube::api::{Api, PartialObjectMeta};
+use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
@@ -12,11 +11,10 @@ use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
-use super::objects::{Object, merge};
+use super::objects::{Object, merge, read_metadata};
 use crate::context::Context;
 use crate::controller::observe::Orphan;
-use crate::k8s::call::{ApiError, BACKGROUND, call_api};
-use crate::k8s::find::Find as _;
+use crate::k8s::call::{ApiError, BACKGROUND};
 
 /// Adopts a pod or the view.
 pub async fn orphan(
@@ -48,10 +46,11 @@ pub(super) async fn secrets(
         retain_authorities(context, cluster).await?;
     }
     let are_orphans = if cluster.retains() || !meta::is_own(cluster, &authority.metadata) {
-        let found = read(context, cluster, &secret::operator_name(&cluster.name)).await?;
+        let name = secret::operator_name(&cluster.name);
+        let found = read_metadata::<Secret>(context, cluster, &name, BACKGROUND).await?;
         found.is_some_and(|found| is_orphan(cluster, &found))
     } else {
-        is_orphan(cluster, authority)
+        is_orphan(cluster, &authority.metadata)
     };
     if !are_orphans {
         return Ok(());
@@ -61,9 +60,9 @@ pub(super) async fn secrets(
         all.extend(authority_names(cluster));
     }
     for name in all {
-        let found = read(context, cluster, &name).await?;
+        let found = read_metadata::<Secret>(context, cluster, &name, BACKGROUND).await?;
         if let Some(found) = found.filter(|found| is_orphan(cluster, found)) {
-            own::<Secret>(context, cluster, &name, json!({"uid": found.uid()})).await?;
+            own::<Secret>(context, cluster, &name, json!({"uid": found.uid})).await?;
         }
     }
     Ok(())
@@ -100,10 +99,11 @@ pub(super) async fn retain_authorities(
     cluster: &ValidatedCluster,
 ) -> Result<(), ApiError> {
     for name in authority_names(cluster) {
-        let Some(found) = read(context, cluster, &name).await? else {
+        let Some(found) = read_metadata::<Secret>(context, cluster, &name, BACKGROUND).await?
+        else {
             continue;
         };
-        let owners = found.owner_references();
+        let owners = found.owner_references.unwrap_or_default();
         let others: Vec<_> = owners
             .iter()
             .filter(|owner| owner.uid != cluster.uid)
@@ -111,7 +111,7 @@ pub(super) async fn retain_authorities(
         if others.len() < owners.len() {
             info!(secret = name, "retaining");
             let labels = json!({meta::LABEL_RELEASE: null});
-            let metadata = json!({"uid": found.uid(), "ownerReferences": others, "labels": labels});
+            let metadata = json!({"uid": found.uid, "ownerReferences": others, "labels": labels});
             patch::<Secret>(context, cluster, "retain", &name, metadata).await?;
         }
     }
@@ -123,20 +123,10 @@ pub(super) fn authority_names(cluster: &ValidatedCluster) -> [String; 2] {
     [secret::feed_authority_name, secret::authority_name].map(|name| name(&cluster.name))
 }
 
-async fn read(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    name: &str,
-) -> Result<Option<PartialObjectMeta<Secret>>, ApiError> {
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
-    let what = format!("read Secret {name}");
-    call_api(BACKGROUND, what, api.find_metadata(name)).await
-}
-
 /// Whether the operator created an object for a cluster of this name, and it has lost its owner.
 /// One that the user created is not labeled, and must outlive the cluster.
-fn is_orphan(cluster: &ValidatedCluster, object: &impl ResourceExt) -> bool {
-    object.owner_references().is_empty() && meta::is_own(cluster, object.meta())
+fn is_orphan(cluster: &ValidatedCluster, object: &ObjectMeta) -> bool {
+    object.owner_references.as_ref().is_none_or(Vec::is_empty) && meta::is_own(cluster, object)
 }
 
 /// Sets the owner together with `metadata`, whose UID keeps the patch from reaching a successor.

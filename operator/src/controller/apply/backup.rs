@@ -13,7 +13,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{apply_own, create, delete, delete_own, read};
+use super::objects::{apply_or_delete, apply_own, create, delete, delete_own, read};
 use super::storage::storage_class;
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, call_api};
@@ -64,12 +64,9 @@ async fn start(
     if let Some(account) = &objects.account {
         apply_own(context, cluster, account).await?;
     }
-    if let Some(policy) = backup::policy(cluster) {
-        apply_own(context, cluster, &policy).await?;
-    } else {
-        let name = backup::policy_name(&cluster.name);
-        delete_own::<NetworkPolicy>(context, cluster, &name).await?;
-    }
+    let policy_name = backup::policy_name(&cluster.name);
+    let policy = backup::policy(cluster);
+    apply_or_delete(context, cluster, &policy_name, policy.as_ref()).await?;
     create(context, cluster, &name, &objects.pod).await
 }
 

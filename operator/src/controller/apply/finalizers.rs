@@ -2,13 +2,14 @@
 //! garbage-collects the remaining objects.
 
 use k8s_openapi::api::core::v1::Namespace;
+use kube::ResourceExt;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams};
-use kube::{Resource, ResourceExt};
 use serde_json::json;
 use standby_api::{StandbyCluster, StandbyView, names};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
+use super::objects::Object;
 use super::{StepError, adopt};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, call_api};
@@ -43,7 +44,7 @@ pub async fn release(context: &Context, cluster: &ValidatedCluster) -> Result<()
     }
     // Only after the live check above: the cache may show an earlier resource with this name.
     release_view(context, &key).await?;
-    if drop_finalizer(&clusters, &key, &found).await? {
+    if drop_finalizer(&clusters, &key, found.metadata).await? {
         info!("released the cluster");
     }
     Ok(())
@@ -56,7 +57,7 @@ pub async fn release_view(context: &Context, key: &Key) -> Result<(), StepError>
     let Some(view) = call_api(BACKGROUND, "read the StandbyView", read).await? else {
         return Ok(());
     };
-    if drop_finalizer(&views, key, &view).await? {
+    if drop_finalizer(&views, key, view.metadata).await? {
         info!(epoch = view.spec.epoch, "released the view");
     }
     Ok(())
@@ -74,7 +75,8 @@ pub async fn release_orphan(context: &Context, key: &Key) -> Result<(), StepErro
         return Ok(());
     };
     // A new cluster may have taken the name. Its view is not terminating and keeps the finalizer.
-    if view.metadata.deletion_timestamp.is_some() && drop_finalizer(&views, key, &view).await? {
+    let is_terminating = view.metadata.deletion_timestamp.is_some();
+    if is_terminating && drop_finalizer(&views, key, view.metadata).await? {
         info!(namespace = %key.namespace, cluster = %key.name, epoch = view.spec.epoch,
             "released the view of a deleted cluster");
     }
@@ -103,15 +105,11 @@ pub async fn namespace_is_terminating(context: &Context, name: &str) -> bool {
 /// Removes the operator's finalizer if present. Returns whether this call removed it.
 ///
 /// The garbage collector changes the same objects during a deletion, so a conflict is no failure.
-async fn drop_finalizer<K>(
+async fn drop_finalizer<K: Object>(
     api: &Api<K>,
     key: &Key,
-    object: &impl Resource,
-) -> Result<bool, ApiError>
-where
-    K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
-{
-    let mut metadata = object.meta().clone();
+    mut metadata: ObjectMeta,
+) -> Result<bool, ApiError> {
     let mut attempts = 1;
     loop {
         match patch_finalizers(api, key, &metadata).await {
@@ -129,14 +127,11 @@ where
 }
 
 /// One attempt of [`drop_finalizer`], conditional on the object's `resourceVersion`.
-async fn patch_finalizers<K>(
+async fn patch_finalizers<K: Object>(
     api: &Api<K>,
     key: &Key,
     metadata: &ObjectMeta,
-) -> Result<bool, ApiError>
-where
-    K: Resource + serde::de::DeserializeOwned + Clone + std::fmt::Debug,
-{
+) -> Result<bool, ApiError> {
     let all = metadata.finalizers.as_deref().unwrap_or_default();
     let rest: Vec<&String> = all
         .iter()

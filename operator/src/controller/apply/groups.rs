@@ -11,7 +11,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{Object, apply_own, delete_own};
+use super::objects::{apply_or_delete, delete_own};
 use super::services::{apply_service, apply_slice, delete_slices};
 use crate::context::Context;
 use crate::k8s::call::BACKGROUND;
@@ -24,10 +24,11 @@ pub async fn write(
     wanted: &GroupObjects,
     written: Option<&GroupObjects>,
 ) -> Result<(), StepError> {
+    let name = group.prefix();
     // The pods are created even if the Service is refused, so their policy comes first.
     let mut policy = Ok(());
     if written.is_none_or(|written| written.policy != wanted.policy) {
-        policy = set(context, group, wanted.policy.as_ref()).await;
+        policy = apply_or_delete(context, group, &name, wanted.policy.as_ref()).await;
     }
     if written.is_none_or(|written| written.service != wanted.service) {
         apply_service(context, group, &wanted.service).await?;
@@ -38,7 +39,7 @@ pub async fn write(
         }
     }
     if written.is_none_or(|written| written.budget != wanted.budget) {
-        set(context, group, wanted.budget.as_ref()).await?;
+        apply_or_delete(context, group, &name, wanted.budget.as_ref()).await?;
     }
     policy
 }
@@ -60,18 +61,6 @@ pub async fn remove(
         delete_own::<Secret>(context, cluster, &name).await?;
     }
     Ok(delete_own::<Service>(context, cluster, &service).await?)
-}
-
-/// Applies the object that is named after the group, or deletes it if it is `None`.
-async fn set<K: Object>(
-    context: &Context,
-    group: &ValidatedCluster,
-    object: Option<&K>,
-) -> Result<(), StepError> {
-    match object {
-        Some(object) => apply_own(context, group, object).await,
-        None => Ok(delete_own::<K>(context, group, &group.prefix()).await?),
-    }
 }
 
 #[cfg(test)]

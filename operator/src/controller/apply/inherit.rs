@@ -109,19 +109,11 @@ async fn update<K: Object>(
 ) -> Result<(), ApiError> {
     let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
     let own = found.filter(|found| meta::is_own(cluster, found));
-    match own.and_then(|own| inherited::patch(cluster, &own, existing)) {
-        Some(patch) => {
-            adopt::patch::<K>(
-                context,
-                cluster,
-                "give spec.inheritedMetadata to",
-                name,
-                patch,
-            )
-            .await
-        }
-        None => Ok(()),
-    }
+    let Some(patch) = own.and_then(|own| inherited::patch(cluster, &own, existing)) else {
+        return Ok(());
+    };
+    let verb = "give spec.inheritedMetadata to";
+    adopt::patch::<K>(context, cluster, verb, name, patch).await
 }
 
 #[cfg(test)]

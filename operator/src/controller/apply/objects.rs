@@ -18,7 +18,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::{StepError, inherit};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, OnConflict, apply, call_api};
+use crate::k8s::call::{ApiError, BACKGROUND, CallPolicy, MANAGER, call_api, call_hedged};
 use crate::k8s::find::Find as _;
 use crate::mutant::Mutant;
 
@@ -59,11 +59,8 @@ pub(super) async fn create<K: Object>(
     let existing = read_metadata::<K>(context, cluster, node, BACKGROUND).await?;
     // If the object is ours or was just deleted, the cache was merely stale.
     let ours = existing.is_none_or(|existing| {
-        existing
-            .labels
-            .unwrap_or_default()
-            .get(names::LABEL_CLUSTER)
-            == Some(&cluster.name)
+        let labels = existing.labels.unwrap_or_default();
+        labels.get(names::LABEL_CLUSTER) == Some(&cluster.name)
     });
     ours.then_some(()).ok_or_else(|| StepError::NameTaken {
         kind: K::kind(&()).into_owned(),
@@ -176,7 +173,46 @@ pub(super) async fn apply_over<K: Object>(
         Some(_) => OnConflict::Overwrite,
         None => OnConflict::Fail,
     };
-    Ok(apply(&context.client, &object, on_conflict, policy).await?)
+    Ok(apply(context, &object, on_conflict, policy).await?)
+}
+
+/// What an apply does with fields that another client has set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnConflict {
+    /// Take them over. Only for an object that is known to be the cluster's.
+    Overwrite,
+    /// Fail, because an object that was expected to be absent would be another's.
+    Fail,
+}
+
+/// Applies the complete desired state of an object with server-side apply.
+pub(super) async fn apply<K: Object>(
+    context: &Context,
+    object: &K,
+    on_conflict: OnConflict,
+    policy: CallPolicy,
+) -> Result<K, ApiError> {
+    let namespace = object.namespace().unwrap_or_default();
+    let name = object.name_any();
+    let api: Api<K> = Api::namespaced(context.client.clone(), &namespace);
+    let mut params = PatchParams::apply(MANAGER);
+    params.force = on_conflict == OnConflict::Overwrite;
+    let what = format!("apply {} {name}", K::kind(&()));
+    let patch = Patch::Apply(object);
+    call_hedged(policy, what, || api.patch(&name, &params, &patch)).await
+}
+
+/// Applies `object`, or deletes the cluster's own object `name` if it is `None`.
+pub(super) async fn apply_or_delete<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+    object: Option<&K>,
+) -> Result<(), StepError> {
+    match object {
+        Some(object) => apply_own(context, cluster, object).await,
+        None => Ok(delete_own::<K>(context, cluster, name).await?),
+    }
 }
 
 pub(super) async fn delete_own<K: Object>(

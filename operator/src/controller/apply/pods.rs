@@ -20,6 +20,7 @@ use super::{StepError, objects, user_objects};
 use crate::context::Context;
 use crate::controller::observe::{Volumes, record_eligible_hosts};
 use crate::k8s::call::ApiError;
+use crate::k8s::pod::phase;
 use crate::key::Key;
 
 /// The status codes with which admission plugins, policies and webhooks refuse an object.
@@ -266,12 +267,7 @@ pub(in crate::controller) async fn mark_evictable(context: &Context, cluster: &V
     let mut pods = context.caches.pods(&Key::of(cluster));
     let backup_pods = Task::ALL.map(|task| task.pod_name(&cluster.name));
     pods.retain(|pod| !backup_pods.contains(&pod.name_any()));
-    pods.retain(|pod| {
-        pod.status
-            .as_ref()
-            .and_then(|status| status.phase.as_deref())
-            != Some("Pending")
-    });
+    pods.retain(|pod| phase(pod) != Some("Pending"));
     for pod in pods {
         if let Err(error) = mark(context, cluster, &pod).await {
             warn!(%error, "cannot annotate a pod for autoscalers");

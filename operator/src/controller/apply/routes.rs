@@ -13,7 +13,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{apply_own, delete, delete_own, own_uid, read};
+use super::objects::{apply_or_delete, apply_own, delete, delete_own, own_uid, read};
 use super::pods::is_refusal;
 use super::services::apply_service;
 use crate::context::Context;
@@ -48,12 +48,9 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
             None => delete_pod_dependencies(context, cluster).await,
         };
     }
-    if let Some(policy) = relay::policy(cluster) {
-        apply_own(context, cluster, &policy).await?;
-    } else {
-        let policy_name = relay::private_name(&cluster.name);
-        delete_own::<NetworkPolicy>(context, cluster, &policy_name).await?;
-    }
+    let policy_name = relay::private_name(&cluster.name);
+    let policy = relay::policy(cluster);
+    apply_or_delete(context, cluster, &policy_name, policy.as_ref()).await?;
     if let Some(mut daemon_set) = relay::daemon_set(cluster) {
         if running.is_some()
             && let Some(found) = read(context, &cluster.namespace, &name).await?

@@ -11,10 +11,10 @@ use standby_operator_core::resources::endpoint_slice::{self, Family, LABEL_SERVI
 use standby_operator_core::resources::meta;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::objects::{apply_over, apply_own, delete_own, read_metadata};
+use super::objects::{OnConflict, apply, apply_over, apply_own, delete_own, read_metadata};
 use super::{StepError, inherit};
 use crate::context::Context;
-use crate::k8s::call::{ApiError, CallPolicy, OnConflict, apply};
+use crate::k8s::call::{ApiError, CallPolicy};
 
 /// Applies a Service, unless one with its name belongs to another owner.
 pub async fn apply_service(
@@ -51,9 +51,8 @@ pub(super) async fn apply_slice(
 ) -> Result<EndpointSlice, StepError> {
     let name = slice.name_any();
     if context.caches.has_slice(&cluster.namespace, &name) {
-        let update = |slice| async move {
-            Ok(apply(&context.client, &slice, OnConflict::Overwrite, policy).await?)
-        };
+        let update =
+            |slice| async move { Ok(apply(context, &slice, OnConflict::Overwrite, policy).await?) };
         return inherit::write(cluster, slice, update).await;
     }
     if let Some(service) = slice.labels().get(LABEL_SERVICE_NAME)

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{ConfigMap, Secret};
-use kube::api::Api;
 use rustls::InconsistentKeys;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,10 +16,8 @@ use standby_operator_core::spec::pod_template;
 use standby_operator_core::spec::references::{Kind, Reference};
 use standby_operator_core::spec::validate::ValidatedCluster;
 
-use super::StepError;
+use super::{StepError, objects};
 use crate::context::Context;
-use crate::k8s::call::{BACKGROUND, call_api};
-use crate::k8s::find::Find as _;
 
 type Data = BTreeMap<String, ByteString>;
 
@@ -50,16 +47,13 @@ async fn read(
     kind: Kind,
     name: &str,
 ) -> Result<Option<Data>, StepError> {
-    let (client, what) = (context.client.clone(), format!("read {kind} {name}"));
     Ok(match kind {
         Kind::Secret => {
-            let secrets: Api<Secret> = Api::namespaced(client, namespace);
-            let found = call_api(BACKGROUND, what, secrets.find(name)).await?;
+            let found = objects::read::<Secret>(context, namespace, name).await?;
             found.map(|secret| secret.data.unwrap_or_default())
         }
         Kind::ConfigMap => {
-            let maps: Api<ConfigMap> = Api::namespaced(client, namespace);
-            let found = call_api(BACKGROUND, what, maps.find(name)).await?;
+            let found = objects::read::<ConfigMap>(context, namespace, name).await?;
             found.map(|map| {
                 let texts = map.data.into_iter().flatten();
                 let texts = texts.map(|(key, text)| (key, ByteString(text.into())));
@@ -75,11 +69,9 @@ pub async fn expiries(
     cluster: &ValidatedCluster,
     supplied: &[Supplied],
 ) -> Result<Vec<(Supplied, Expiry)>, StepError> {
-    let secrets: Api<Secret> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let mut read = Vec::new();
     for place in supplied {
-        let what = format!("read Secret {}", place.secret);
-        let found = call_api(BACKGROUND, what, secrets.find(&place.secret)).await?;
+        let found = objects::read::<Secret>(context, &cluster.namespace, &place.secret).await?;
         let foreign = found.filter(|found| !meta::is_own(cluster, &found.metadata));
         let expiry = foreign.and_then(|found| place.expiry(&found));
         read.extend(expiry.map(|expiry| (place.clone(), expiry)));
