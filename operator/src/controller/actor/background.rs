@@ -348,7 +348,7 @@ impl Actor {
     fn volumes_to_look_up(&self, observation: &Observation, has_new_pod: bool) -> Vec<String> {
         let now = self.context.clock.now();
         let is_long = |since| now.since(since) >= Micros::from_millis(SANDBOX_LOOKUP_AFTER_MS);
-        let may_move = |_: &str, facts: &NodeFacts| {
+        let may_move = |facts: &NodeFacts| {
             let pod = facts.pod.as_ref();
             let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
             let is_down = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
@@ -359,19 +359,15 @@ impl Actor {
                     .and_then(|pod| pod.sandbox_pending_since)
                     .is_some_and(is_long)
         };
-        let volume_of = |pvc: Arc<PersistentVolumeClaim>| pvc.spec.as_ref()?.volume_name.clone();
-        let needed = self
-            .pvcs_where(observation, may_move)
-            .into_iter()
-            .filter_map(volume_of);
-        let attached = self
-            .pvcs_where(observation, |_, _| has_new_pod)
-            .into_iter()
-            .filter_map(volume_of);
-        needed
-            .filter(|volume| !self.volumes.is_known(volume))
-            .chain(attached.filter(|volume| self.volumes.is_movable(volume)))
-            .collect()
+        let to_look_up = |pvc: Arc<PersistentVolumeClaim>| {
+            let facts = observation.any_node(pvc.metadata.name.as_deref()?)?;
+            let volume = pvc.spec.as_ref()?.volume_name.clone()?;
+            let is_needed = may_move(facts) && !self.volumes.is_known(&volume);
+            let may_be_pinned = has_new_pod && self.volumes.is_movable(&volume);
+            (is_needed || may_be_pinned).then_some(volume)
+        };
+        let pvcs = self.context.caches.pvcs(&self.key);
+        pvcs.into_iter().filter_map(to_look_up).collect()
     }
 
     /// Unknown storage classes that PVCs may expand in or must move to. With `recheck`, also classes that were
@@ -393,21 +389,6 @@ impl Actor {
             known.is_none_or(|expandable| recheck && *expandable != Some(true))
         });
         classes.into_iter().cloned().collect()
-    }
-
-    /// The PVCs of the nodes that satisfy `predicate`.
-    fn pvcs_where(
-        &self,
-        observation: &Observation,
-        predicate: impl Fn(&str, &NodeFacts) -> bool,
-    ) -> Vec<Arc<PersistentVolumeClaim>> {
-        let mut pvcs = self.context.caches.pvcs(&self.key);
-        pvcs.retain(|pvc| {
-            let name = pvc.metadata.name.as_deref().unwrap_or_default();
-            let facts = observation.any_node(name);
-            facts.is_some_and(|facts| predicate(name, facts))
-        });
-        pvcs
     }
 }
 
