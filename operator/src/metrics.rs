@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use prometheus::{
-    Encoder, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
-    Registry, TextEncoder,
+    HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
+    TextEncoder,
 };
 use standby_api::backup::BackupStatus;
 use standby_api::migration::MirrorStatus;
@@ -211,9 +211,7 @@ impl Metrics {
                 self.clusters.with_label_values(&[condition, status]).inc();
             }
         }
-        let mut text = Vec::new();
-        TextEncoder::new().encode(&self.registry.gather(), &mut text)?;
-        Ok(String::from_utf8_lossy(&text).into_owned())
+        TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }
 

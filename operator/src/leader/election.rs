@@ -242,11 +242,7 @@ impl Candidate {
             write_hedged(policy, "create the lease", &self.leases, &wanted, call).await
         };
         let written = written.inspect_err(|error| self.failed(election, Call::Write, error))?;
-        let version = written
-            .metadata
-            .resource_version
-            .clone()
-            .unwrap_or_default();
+        let version = written.resource_version().unwrap_or_default();
         election.record_write(
             &self.identity,
             &version,
@@ -291,7 +287,6 @@ impl Candidate {
         let mut lease = Lease {
             metadata: ObjectMeta {
                 name: Some(self.name.clone()),
-                resource_version: current.and_then(|l| l.metadata.resource_version.clone()),
                 ..current.map_or_default(|l| l.metadata.clone())
             },
             spec: Some(LeaseSpec {

@@ -16,6 +16,7 @@ pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
     let feed = report.feed.as_ref();
     let scrub = report.scrub.as_ref();
     let stall = report.write_stall.as_ref();
+    let pressure = report.pressure.as_ref();
     let require = |field, holds: bool| holds.then_some(()).ok_or(ReportError::TooLarge(field));
 
     let superseding = feed.and_then(|feed| feed.superseded_by.as_ref());
@@ -35,14 +36,8 @@ pub(super) fn check(report: &v1::Report) -> Result<(), ReportError> {
     let lengths = [
         Some(report.peers.len()),
         stall.map(|stall| stall.nodes.len()),
-        report
-            .pressure
-            .as_ref()
-            .map(|pressure| pressure.links.len().max(pressure.mtu_probes.len())),
-        report
-            .pressure
-            .as_ref()
-            .map(|pressure| pressure.starved_relays.len()),
+        pressure.map(|pressure| pressure.links.len().max(pressure.mtu_probes.len())),
+        pressure.map(|pressure| pressure.starved_relays.len()),
         scrub.map(|scrub| scrub.findings.len().max(scrub.answered.len())),
         feed.map(|feed| feed.subscribers.len()),
     ];

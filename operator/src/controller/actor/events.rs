@@ -16,33 +16,28 @@ use crate::limits::{EVENT_DELAY_MS, EVENT_NOTE_BYTES_MAX, ms};
 
 /// The Event for an error that needs manual intervention. `None` if a retry may succeed.
 pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
-    match error {
+    let reason = match error {
         StepError::NameTaken { .. }
         | StepError::Foreign(_)
         | StepError::ForeignService(_)
-        | StepError::ForeignCa { .. } => {
-            Some(Event::new(EventReason::NameTaken, error.to_string()))
-        }
-        StepError::LeftOver { .. } => {
-            Some(Event::new(EventReason::SecretLeftOver, error.to_string()))
-        }
+        | StepError::ForeignCa { .. } => EventReason::NameTaken,
+        StepError::LeftOver { .. } => EventReason::SecretLeftOver,
         StepError::UserObject { .. }
         | StepError::NodeVolume { .. }
         | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }
         | StepError::PodCannotStart { .. }
-        | StepError::NoVolume { .. } => {
-            Some(Event::new(EventReason::ObjectRefused, error.to_string()))
-        }
+        | StepError::NoVolume { .. } => EventReason::ObjectRefused,
         StepError::Api(ApiError::Kube { what, source }) => match &**source {
             kube::Error::Api(status) if is_persistent(status) => {
                 let message = format!("cannot {what}: {}", status.message);
-                Some(Event::new(EventReason::ObjectRefused, message))
+                return Some(Event::new(EventReason::ObjectRefused, message));
             }
-            _ => None,
+            _ => return None,
         },
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(Event::new(reason, error.to_string()))
 }
 
 /// Whether a retry would be rejected again, as with a quota, a webhook, a missing permission or a
@@ -124,9 +119,7 @@ impl Actor {
             return;
         };
         let mut note = event.message.clone();
-        while note.len() > EVENT_NOTE_BYTES_MAX {
-            note.pop();
-        }
+        note.truncate(note.floor_char_boundary(EVENT_NOTE_BYTES_MAX));
         let event = events::Event {
             type_,
             reason: reason.to_owned(),
