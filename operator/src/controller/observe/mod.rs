@@ -288,14 +288,8 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
         volume: volume.cloned(),
         topology_known: volume.is_none_or(|volume| volumes.is_known(volume)),
         bound_to_host: volumes.only_host(volume, selected),
-        volume_host: HostFacts::Unknown,
-        on_cloud_host: false,
-        host_expiring_since: None,
-        schedulable_elsewhere: false,
-        eligible_hosts: 0,
         hosts_at_creation: hosts::hosts_at_creation(pvc),
         created_at: pvc.creation_timestamp().map(|time| time.0),
-        volume_host_cordoned: false,
         lost: pvc
             .status
             .as_ref()
@@ -312,6 +306,7 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
             Some(*volumes.expandable.get(class)? == Some(true))
         }),
         resize_pending_since: since(pvc, "FileSystemResizePending"),
+        ..PvcFacts::default()
     }
 }
 
@@ -370,19 +365,13 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         // The first entry repeats `podIP`.
         secondary_ip: status.and_then(|status| Some(status.pod_ips.as_ref()?.get(1)?.ip.clone())),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
-        zone: None,
         finished: has_finished(pod),
         container: container(pod),
         deleting_since: deleting.then(|| seen.since(format!("deleting/{uid}"), now)),
-        sandbox_pending_since: None,
-        host_ready_since: Micros(0),
-        unready_since: None,
         ready: condition(pod, "Ready", "True").is_some(),
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
         image: node_image(pod),
-        cordoned: false,
-        skipped_by_drain: false,
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),
         hosts_at_creation: hosts::hosts_at_creation(pod),
@@ -390,6 +379,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         pinned_volume: pod.annotations().get(names::ANNOTATION_VOLUME).cloned(),
         adopted: owner(pod).is_none() || pod.annotations().contains_key(names::ANNOTATION_ADOPTED),
         uid,
+        ..PodFacts::default()
     }
 }
 
@@ -453,30 +443,24 @@ fn container(pod: &Pod) -> Container {
     let Some(status) = container_status(pod, CONTAINER) else {
         return Container::default();
     };
-    let mut facts = Container::default();
-    let both = [status.state.as_ref(), status.last_state.as_ref()];
-    let exited: BTreeSet<String> = both
-        .iter()
-        .filter_map(|state| state.as_ref()?.terminated.as_ref()?.container_id.clone())
-        .collect();
-    facts.terminated = exited;
-    if let Some(state) = &status.state {
-        if state.running.is_some() {
-            facts.running.clone_from(&status.container_id);
-        }
-        let last = status
-            .last_state
-            .as_ref()
-            .and_then(|last| last.terminated.as_ref());
-        // Between restarts the state is `waiting`, and the exit is in the last state.
-        let waiting_reason = state.waiting.is_some().then_some(last).flatten();
-        if let Some(end) = state.terminated.as_ref().or(waiting_reason) {
-            facts.exited = true;
-            let reason = end.reason.as_deref().unwrap_or("terminated");
-            facts.exit_reason = format!("{reason}, exit code {}", end.exit_code);
-            facts.termination_message =
-                termination_message(end.message.as_deref().unwrap_or_default());
-        }
+    let state = status.state.as_ref();
+    let is_running = state.is_some_and(|state| state.running.is_some());
+    let is_waiting = state.is_some_and(|state| state.waiting.is_some());
+    let end = state.and_then(|state| state.terminated.as_ref());
+    let last_state = status.last_state.as_ref();
+    let last_end = last_state.and_then(|state| state.terminated.as_ref());
+    let ends = end.into_iter().chain(last_end);
+    let mut facts = Container {
+        running: status.container_id.clone().filter(|_| is_running),
+        terminated: ends.filter_map(|end| end.container_id.clone()).collect(),
+        ..Container::default()
+    };
+    // Between restarts the state is `waiting`, and the exit is in the last state.
+    if let Some(end) = end.or(last_end.filter(|_| is_waiting)) {
+        facts.exited = true;
+        let reason = end.reason.as_deref().unwrap_or("terminated");
+        facts.exit_reason = format!("{reason}, exit code {}", end.exit_code);
+        facts.termination_message = termination_message(end.message.as_deref().unwrap_or_default());
     }
     facts
 }
