@@ -143,15 +143,27 @@ async fn run(
     );
     let serving = tokio::spawn(probes_and_metrics);
     let caches = Caches::start(&clients.watches, &flags.namespaces(), watermarks, &stop);
-    let context = Arc::new(context(
-        &flags,
-        clients.calls,
-        leadership,
+    let reporter = Reporter {
+        controller: "standby-operator".into(),
+        instance: Some(flags.identity.clone()),
+    };
+    let context = Arc::new(Context {
+        settings: flags.settings(),
+        host: flags.host_name.clone().filter(|name| !name.is_empty()),
+        clock: Clock::start(),
         caches,
-        heartbeats.clone(),
+        wakers: Wakers::default(),
+        admissions: admissions::Admissions::default(),
+        balance: Balance::new(flags.rebalance_primaries).into(),
+        leadership,
+        reachability: Arc::default(),
+        reporter,
+        events: Arc::new(Semaphore::new(EVENTS_QUEUED_MAX)),
+        heartbeats: heartbeats.clone(),
         metrics,
         readiness,
-    ));
+        client: clients.calls,
+    });
     let candidate = candidate(&flags, clients.election, &context);
     let work = stop.child_token();
     let release = CancellationToken::new();
@@ -217,38 +229,6 @@ async fn stop_and_release(
             Ok(())
         }
         Ok(other) => bail!("the lease was not released: {other:?}"),
-    }
-}
-
-fn context(
-    flags: &Flags,
-    client: Client,
-    leadership: Arc<Leadership>,
-    caches: Caches,
-    heartbeats: Handle,
-    metrics: Arc<Metrics>,
-    readiness: Arc<Readiness>,
-) -> Context {
-    let reporter = Reporter {
-        controller: "standby-operator".into(),
-        instance: Some(flags.identity.clone()),
-    };
-    Context {
-        settings: flags.settings(),
-        host: flags.host_name.clone().filter(|name| !name.is_empty()),
-        clock: Clock::start(),
-        caches,
-        wakers: Wakers::default(),
-        admissions: admissions::Admissions::default(),
-        balance: Balance::new(flags.rebalance_primaries).into(),
-        leadership,
-        reachability: Arc::default(),
-        reporter,
-        events: Arc::new(Semaphore::new(EVENTS_QUEUED_MAX)),
-        heartbeats,
-        metrics,
-        readiness,
-        client,
     }
 }
 
