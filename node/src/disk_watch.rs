@@ -20,7 +20,7 @@ use crate::limits::{
     APPLY_MIN_FREE_BYTES, CHECKPOINT_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES,
     DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES, DISK_SPACE_TIMEOUT_MS,
 };
-use crate::replication::{Command, Fatal, Notification, Shared, exit_fatally};
+use crate::replication::{Command, Notification, Shared, exit_fatally};
 
 /// The disk is below the minimum size.
 #[derive(Debug, thiserror::Error)]
@@ -106,10 +106,8 @@ pub fn start(
 /// deletion, so the node would otherwise keep counting as a durable copy (V1).
 fn exit_if_volume_deleted(data_dir: &Path) {
     if Volume::is_removed(data_dir) {
-        exit_fatally(&Fatal {
-            what: "checking the volume",
-            error: format!("the files in {} were removed", data_dir.display()),
-        });
+        let error = format!("the files in {} were removed", data_dir.display());
+        exit_fatally("checking the volume", &error);
     }
 }
 

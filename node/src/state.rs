@@ -22,7 +22,7 @@ use self::checked::{Checked, DamagePolicy};
 use self::quarantine::Quarantine;
 use crate::advice::SALVAGE_ADVICE;
 use crate::disk_watch::{restart, retry_while_disk_full};
-use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally, fatal};
+use crate::replication::{LogSpace, Rebuildable, ScrubShared, exit_fatally, fatal};
 
 /// A file in the state's directory that records damage found at run time, because a start does not
 /// read all data. It is quarantined along with the state.
@@ -282,8 +282,7 @@ pub(crate) fn exit_unwritable(
     let is_damaged = matches!(error, MachineError::Storage(cause)
         if cause.downcast_ref().is_some_and(EngineError::is_corruption));
     if is_damaged && !rebuildable.holds() {
-        let error = format!("{error}; {SALVAGE_ADVICE}");
-        exit_fatally(&Fatal { what, error })
+        exit_fatally(what, &format!("{error}; {SALVAGE_ADVICE}"))
     }
     fatal(what, error)
 }

@@ -22,7 +22,7 @@ use standby_store::engine::{EngineError, EngineErrorKind, FjallEngine};
 
 use super::{is_disk_full, is_short};
 use crate::limits::{APPLY_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_RESTART_PAUSE_MS};
-use crate::replication::{Fatal, exit_fatally};
+use crate::replication::exit_fatally;
 
 /// Whether the process is a node that is not terminating. Other commands fail instead.
 static ALLOWED: AtomicBool = AtomicBool::new(false);
@@ -131,8 +131,5 @@ fn restart() -> ! {
         Ok(program) => Command::new(program).arg0(name).args(arguments).exec(),
         Err(error) => error,
     };
-    exit_fatally(&Fatal {
-        what: "restarting after a full disk",
-        error: error.to_string(),
-    })
+    exit_fatally("restarting after a full disk", &error.to_string())
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Command, Fatal, Jobs, Notification, Shared, exit_fatally, fatal};
+use super::{Command, Jobs, Notification, Shared, exit_fatally, fatal};
 use crate::disk_watch::is_disk_full;
 use crate::limits::{
     DISK_CHECK_MS, DISK_SPACE_TIMEOUT_MS, LAG_FREE_BYTES, LAG_FREE_MIN_DIVISOR, LAG_LOG_MAX_BYTES,
@@ -380,10 +380,10 @@ impl LogThread {
         let reset = self.log.reset(Position::START);
         reset.unwrap_or_else(|error| fatal("discarding the log", &error));
         tracing::warn!(%volume, "discarded the volume's data and assigned a new volume ID (V11)");
-        exit_fatally(&Fatal {
-            what: "the volume lost acknowledged writes",
-            error: "its data was discarded; the process restarts as a new, empty node".into(),
-        })
+        exit_fatally(
+            "the volume lost acknowledged writes",
+            "its data was discarded; the process restarts as a new, empty node",
+        )
     }
 
     /// Quarantines the state, unless it is empty or the next start needs its space.

@@ -40,28 +40,19 @@ pub use tail::{Tail, TailFrames};
 #[cfg(test)]
 pub(crate) use writer::NodeWriter;
 
-/// An error after which the process must exit, because the state of the disk is unknown.
-#[derive(Debug, thiserror::Error)]
-#[error("{what}: {error}")]
-pub struct Fatal {
-    /// The operation that failed.
-    pub what: &'static str,
-    /// The cause.
-    pub error: String,
-}
-
 /// The prefix of the panic message that stands in for a process exit in tests.
 #[cfg(test)]
 pub(crate) const FATAL_EXIT: &str = "fatal error, exiting";
 
-/// Exits the process immediately. The next start recovers from the log.
+/// Exits the process immediately, because the state of the disk is unknown after the operation `what`
+/// has failed. The next start recovers from the log.
 ///
 /// # Panics
 /// In tests, where many nodes share one process, it panics instead of exiting.
-pub fn exit_fatally(fatal: &Fatal) -> ! {
-    tracing::error!(what = fatal.what, error = %fatal.error, "fatal error, exiting");
+pub fn exit_fatally(what: &'static str, error: &str) -> ! {
+    tracing::error!(what, %error, "fatal error, exiting");
     #[cfg(test)]
-    panic!("{FATAL_EXIT}: {fatal}");
+    panic!("{FATAL_EXIT}: {what}: {error}");
     #[cfg(not(test))]
     std::process::exit(1);
 }
@@ -70,8 +61,5 @@ pub fn exit_fatally(fatal: &Fatal) -> ! {
 pub(crate) fn fatal(what: &'static str, error: &dyn std::error::Error) -> ! {
     let causes = std::iter::successors(Some(error), |error| error.source());
     let causes: Vec<_> = causes.map(ToString::to_string).collect();
-    exit_fatally(&Fatal {
-        what,
-        error: causes.join(": "),
-    })
+    exit_fatally(what, &causes.join(": "))
 }

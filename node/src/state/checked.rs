@@ -20,7 +20,7 @@ use standby_store::scrub::Scrubbable;
 
 use crate::disk_watch::restart;
 use crate::limits::{DISK_CHECK_MS, LOG_RELEASE_POLLS_MAX};
-use crate::replication::{Fatal, LogSpace, Rebuildable, ScrubShared, exit_fatally};
+use crate::replication::{LogSpace, Rebuildable, ScrubShared, exit_fatally};
 
 thread_local! {
     static TOLERATES_DAMAGE: Cell<bool> = const { Cell::new(false) };
@@ -52,10 +52,7 @@ impl DamagePolicy {
         if let Some(Err(error)) = self.marker.as_deref().map(|path| record(path, &error)) {
             tracing::warn!(%error, "cannot record the damage for the next start");
         }
-        exit_fatally(&Fatal {
-            what: "reading the state",
-            error,
-        })
+        exit_fatally("reading the state", &error)
     }
 
     /// The damage that an earlier run recorded.

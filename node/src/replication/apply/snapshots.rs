@@ -10,7 +10,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use super::revocable::Outgoing;
 use super::{ApplyThread, SnapshotRequest};
-use crate::replication::{Cursor, Fatal, LogJob, Notification, PeerLink, exit_fatally, fatal};
+use crate::replication::{Cursor, LogJob, Notification, PeerLink, exit_fatally, fatal};
 
 /// The snapshots in progress.
 #[derive(Default)]
@@ -154,12 +154,10 @@ impl<M: StateMachine> ApplyThread<M> {
             let readable =
                 suspended.unwrap_or_else(|error| fatal("suspending a snapshot restore", &error));
             if !readable || self.machine.applied() != restore.began_at {
-                exit_fatally(&Fatal {
-                    what: "a snapshot restore was interrupted",
-                    error: "the next start resumes from the stored state and requests another \
-                            snapshot"
-                        .into(),
-                });
+                exit_fatally(
+                    "a snapshot restore was interrupted",
+                    "the next start resumes from the stored state and requests another snapshot",
+                );
             }
             tracing::info!(applied = %restore.began_at, "suspended an interrupted snapshot restore");
             self.shared.set_applied(restore.began_at.index);
