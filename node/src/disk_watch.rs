@@ -22,17 +22,6 @@ use crate::limits::{
 };
 use crate::replication::{Command, Notification, Shared, exit_fatally};
 
-/// The disk is below the minimum size.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the disk of {path} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a \
-     512 MiB volume provides"
-)]
-pub struct DiskTooSmall {
-    path: String,
-    given_bytes: u64,
-}
-
 /// The space to keep free on a disk of `total_bytes`, so that log segments, compactions and
 /// deletions can still be written.
 #[must_use]
@@ -47,14 +36,13 @@ fn is_short(space: &DiskSpace) -> bool {
 
 /// Checks that the disk holding `data_dir` has the minimum size.
 pub fn check_size(data_dir: &Path) -> anyhow::Result<()> {
-    let space = disk_space(data_dir)?;
-    if space.total_bytes < DISK_MIN_BYTES {
-        return Err(DiskTooSmall {
-            path: data_dir.display().to_string(),
-            given_bytes: space.total_bytes,
-        }
-        .into());
-    }
+    let given_bytes = disk_space(data_dir)?.total_bytes;
+    anyhow::ensure!(
+        given_bytes >= DISK_MIN_BYTES,
+        "the disk of {} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a \
+         512 MiB volume provides",
+        data_dir.display()
+    );
     Ok(())
 }
 

@@ -9,10 +9,8 @@ use crate::v1;
 
 /// A required field is missing from a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("control message: {field} is missing or empty")]
-pub struct ConvertError {
-    field: &'static str,
-}
+#[error("control message: {0} is missing or empty")]
+pub struct ConvertError(&'static str);
 
 impl From<&NodeId> for v1::NodeId {
     fn from(node: &NodeId) -> Self {
@@ -28,12 +26,10 @@ impl TryFrom<v1::NodeId> for NodeId {
 
     fn try_from(node: v1::NodeId) -> Result<Self, ConvertError> {
         if node.name.is_empty() {
-            return Err(ConvertError { field: "node.name" });
+            return Err(ConvertError("node.name"));
         }
         if node.volume.is_empty() {
-            return Err(ConvertError {
-                field: "node.volume",
-            });
+            return Err(ConvertError("node.volume"));
         }
         Ok(Self::new(node.name, node.volume))
     }
@@ -59,23 +55,17 @@ impl TryFrom<v1::View> for View {
 
     fn try_from(view: v1::View) -> Result<Self, ConvertError> {
         if view.cluster_id.is_empty() {
-            return Err(ConvertError {
-                field: "view.cluster_id",
-            });
+            return Err(ConvertError("view.cluster_id"));
         }
         if view.epoch == 0 {
-            return Err(ConvertError {
-                field: "view.epoch",
-            });
+            return Err(ConvertError("view.epoch"));
         }
         Ok(Self {
             cluster_id: ClusterId(view.cluster_id),
             epoch: Epoch(view.epoch),
             primary: view
                 .primary
-                .ok_or(ConvertError {
-                    field: "view.primary",
-                })?
+                .ok_or(ConvertError("view.primary"))?
                 .try_into()?,
             run: view.run,
             synchronous: nodes(view.synchronous)?,
@@ -100,9 +90,7 @@ impl TryFrom<v1::Loss> for Loss {
 
     fn try_from(loss: v1::Loss) -> Result<Self, ConvertError> {
         if loss.epoch == 0 {
-            return Err(ConvertError {
-                field: "view.loss.epoch",
-            });
+            return Err(ConvertError("view.loss.epoch"));
         }
         Ok(Self {
             epoch: Epoch(loss.epoch),
