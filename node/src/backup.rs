@@ -67,18 +67,8 @@ fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     result
 }
 
-/// Resolves on SIGTERM or SIGINT, for which PID 1 in a container has no default handlers.
 fn termination() -> Result<impl Future<Output = ()> + Send + 'static> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let watch = |kind| signal(kind).map_err(|error| process_error(&error));
-    let mut terminate = watch(SignalKind::terminate())?;
-    let mut interrupt = watch(SignalKind::interrupt())?;
-    Ok(async move {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    })
+    crate::cli::process::termination().map_err(|error| process_error(&error))
 }
 
 /// Finds the archive to read. `source_id` and `new_id` are the IDs of the archived cluster and of the

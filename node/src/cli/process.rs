@@ -1,6 +1,7 @@
 //! The process-wide settings that every command needs.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::limits::MACOS_OPEN_FILES_MAX;
 
@@ -41,4 +42,16 @@ pub(crate) fn raise_file_limit() {
     if let Err(error) = setrlimit(Resource::Nofile, limit) {
         tracing::warn!(%error, "cannot raise the open file limit");
     }
+}
+
+/// Resolves on SIGTERM or SIGINT, for which PID 1 in a container has no default handlers.
+pub(crate) fn termination() -> std::io::Result<impl Future<Output = ()> + Send + 'static> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
 }

@@ -12,7 +12,6 @@ use standby_relay::limits::{
 };
 use standby_relay::{Listeners, Options};
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::config::size_from;
 use crate::logging::Logging;
@@ -83,9 +82,7 @@ fn within_file_limit(options: &Options) -> anyhow::Result<Options> {
 }
 
 async fn serve(options: Options) -> anyhow::Result<()> {
-    // As PID 1 in a container, the process has no default handlers.
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let signaled = super::process::termination()?;
     let optional = |flag, address: Option<SocketAddr>| {
         address.map(|address| listen(flag, address)).transpose()
     };
@@ -104,12 +101,6 @@ async fn serve(options: Options) -> anyhow::Result<()> {
         probes: optional("--probe-listen", options.probe_listen)?,
     };
     tracing::info!(address = %listeners.clients.local_addr()?, "relay started");
-    let signaled = async {
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    };
     let served =
         standby_relay::serve(&options, listeners, RelayCounters::default(), signaled).await;
     served.context("cannot serve --probe-listen")

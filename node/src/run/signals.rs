@@ -9,6 +9,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
+use crate::cli::process::termination;
 use crate::disk_watch::restart;
 
 /// Watches for SIGTERM and SIGINT.
@@ -23,8 +24,7 @@ impl Signals {
     /// Until the node serves, a signal exits immediately, which is safe at any point of startup.
     pub(super) fn watch(runtime: &Handle) -> io::Result<Self> {
         let _entered = runtime.enter();
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
+        let terminated = termination()?;
         // logrotate sends SIGUSR2, which must not kill a node that is starting or has no log file. The
         // handler stays installed without its stream.
         drop(signal(SignalKind::user_defined2())?);
@@ -34,10 +34,7 @@ impl Signals {
         let serving = Arc::clone(&serves);
         restart::allow(true);
         runtime.spawn(async move {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
+            terminated.await;
             // A restarted process would not know of the signal, and would keep running.
             restart::allow(false);
             if !serving.load(Ordering::SeqCst) {
