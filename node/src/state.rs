@@ -166,11 +166,7 @@ pub(crate) fn open_offline_in<I: Interface>(
         is_only_copy: true,
         leftovers,
         engine: RefCell::default(),
-        policy: Arc::new(DamagePolicy {
-            rebuildable: Arc::default(),
-            scrub: Arc::default(),
-            marker: None,
-        }),
+        policy: Arc::default(),
         log_space: Arc::default(),
     };
     Ok(dir.open::<I>(options)?)

@@ -21,7 +21,7 @@ use crate::metrics::meters::Meters;
 use crate::pressure::Pressure;
 
 /// State shared between the node's threads.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Shared {
     /// Written before any thread starts.
     pub setup: Setup,
@@ -62,25 +62,15 @@ impl Shared {
     #[must_use]
     pub fn new(applied: Index) -> Self {
         Self {
-            setup: Setup::default(),
-            driver: DriverShared::new(applied),
-            log: LogShared::default(),
+            driver: DriverShared {
+                commit: applied.0.into(),
+                ..DriverShared::default()
+            },
             state: StateShared {
                 applied: watch::Sender::new(applied),
                 ..StateShared::default()
             },
-            disk: DiskShared::default(),
-            clients: ClientsShared::default(),
-            interface: InterfaceShared::default(),
-            memory: MemoryUse::default(),
-            control: ControlShared::default(),
-            peers: PeersShared::default(),
-            process: ProcessShared::default(),
-            rebuildable: Arc::default(),
-            pressure: Pressure::default(),
-            meters: Meters::default(),
-            feed: FeedShared::default(),
-            scrub: Arc::default(),
+            ..Self::default()
         }
     }
 

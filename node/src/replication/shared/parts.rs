@@ -43,22 +43,12 @@ impl Default for Setup {
 }
 
 /// Written by the driver.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DriverShared {
     /// When the read lease expires, on the process clock (V5).
     pub lease_until: AtomicU64,
     pub commit: AtomicU64,
     pub commit_raised: Notify,
-}
-
-impl DriverShared {
-    pub fn new(commit: Index) -> Self {
-        Self {
-            lease_until: AtomicU64::new(0),
-            commit: AtomicU64::new(commit.0),
-            commit_raised: Notify::new(),
-        }
-    }
 }
 
 /// Written by the log thread.
