@@ -277,7 +277,7 @@ impl<I: Interface> Engine<I> {
         let context = Arc::new(PeerContext {
             driver: self.handles.driver.clone(),
             apply_jobs: self.handles.apply_jobs.clone(),
-            tail: Arc::clone(&self.tail),
+            tail: Arc::clone(&self.handles.tail),
             shared: Arc::clone(&self.shared),
             tls,
             sessions: AtomicU64::new(0),

@@ -169,15 +169,11 @@ pub trait StateDir {
     fn damage_handler(&self) -> DamageHandler;
 
     /// Whether this is the only copy of the state. It must then open even if it is partly damaged.
-    fn is_only_copy(&self) -> bool {
-        false
-    }
+    fn is_only_copy(&self) -> bool;
 
     /// Whether the state is opened only to be read. What was written after its last checkpoint must
     /// then stay, because the log may not have it.
-    fn keeps_leftovers(&self) -> bool {
-        false
-    }
+    fn keeps_leftovers(&self) -> bool;
 
     /// Returns a function that exits the process, for the failure of a background thread.
     fn failure_handler(&self) -> Box<dyn Fn(MachineError) + Send + Sync>;

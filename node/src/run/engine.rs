@@ -40,7 +40,6 @@ pub(super) struct Engine<I: Interface> {
     pub shared: Arc<Shared>,
     pub clock: Clock,
     pub log: LogReader,
-    pub tail: Arc<Tail>,
     pub interface: Arc<I>,
     pub stored_epoch: Epoch,
     /// What the volume knew to be committed at startup.
@@ -125,7 +124,6 @@ pub(super) fn start<I: Interface>(
         cluster_id,
         node,
         run,
-        tail: Arc::clone(&handles.tail),
         handles,
         shared,
         clock,
@@ -190,7 +188,6 @@ fn shared(
     shared.log.space = flags.log_space;
     shared.rebuildable = flags.rebuildable;
     shared.memory.limit = config.memory_limit;
-    shared.setup.standalone = config.standalone;
     shared.scrub = flags.scrub;
     shared.feed.never_promoted = replica.is_never_promoted();
     shared.feed.subscription = replica.subscription(Micros(0)).into();

@@ -25,8 +25,6 @@ pub struct Setup {
     pub disk: Option<PathBuf>,
     /// What this build supports.
     pub capabilities: Capabilities,
-    /// The node has no operator and no peers.
-    pub standalone: bool,
     /// The largest payload that the log takes. Small segments lower it.
     pub payload_max_bytes: usize,
 }
@@ -36,7 +34,6 @@ impl Default for Setup {
         Self {
             disk: None,
             capabilities: Capabilities::own(),
-            standalone: false,
             payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
         }
     }
