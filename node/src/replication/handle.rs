@@ -49,18 +49,18 @@ pub struct NodeReplication<O> {
     pub log: LogReader,
 }
 
-impl<O: Send + 'static> NodeReplication<O> {
-    async fn answer<T>(
-        reply: oneshot::Receiver<Result<T, ReplicationError>>,
-        limit_ms: u64,
-    ) -> Result<T, ReplicationError> {
-        match tokio::time::timeout(Duration::from_millis(limit_ms), reply).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
-            Err(_) => Err(ReplicationError::Timeout { after_ms: limit_ms }),
-        }
+/// Waits for a value from a channel, which closes only when the process exits.
+async fn within<T, E>(
+    after_ms: u64,
+    received: impl Future<Output = Result<T, E>>,
+) -> Result<T, ReplicationError> {
+    match tokio::time::timeout(Duration::from_millis(after_ms), received).await {
+        Ok(received) => received.map_err(|_| ReplicationError::ShuttingDown),
+        Err(_) => Err(ReplicationError::Timeout { after_ms }),
     }
+}
 
+impl<O: Send + 'static> NodeReplication<O> {
     fn send(&self, command: Command) -> Result<(), ReplicationError> {
         self.driver
             .send(command)
@@ -99,7 +99,7 @@ impl<O: Send + 'static> NodeReplication<O> {
             if queue(reply) {
                 self.send(Command::Proposed)?;
             }
-            Self::answer(answer, PROPOSAL_TIMEOUT_MS).await
+            within(PROPOSAL_TIMEOUT_MS, answer).await?
         };
         Box::pin(proposal.inspect_err(|_| self.shared.meters.proposals_failed.inc()))
     }
@@ -111,7 +111,7 @@ impl<O: Send + 'static> NodeReplication<O> {
         let _place = place.map_err(|_| ReplicationError::Overloaded)?;
         let (reply, answer) = oneshot::channel();
         self.send(command(reply))?;
-        Self::answer(answer, READ_TIMEOUT_MS).await
+        within(READ_TIMEOUT_MS, answer).await?
     }
 
     async fn applied(&self, index: Index) -> Result<(), ReplicationError> {
@@ -125,13 +125,7 @@ impl<O: Send + 'static> NodeReplication<O> {
             .store(until.0, Ordering::Relaxed);
         let mut applied = self.shared.watch_applied();
         let waited = applied.wait_for(|now| *now >= index);
-        match tokio::time::timeout(Duration::from_millis(READ_TIMEOUT_MS), waited).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
-            Err(_) => Err(ReplicationError::Timeout {
-                after_ms: READ_TIMEOUT_MS,
-            }),
-        }
+        within(READ_TIMEOUT_MS, waited).await.map(drop)
     }
 
     /// Reports a client's switchover request to the operator, and waits until the primary changes
@@ -165,14 +159,11 @@ impl<O: Send + 'static> NodeReplication<O> {
             let primary = info.primary.as_ref();
             primary.is_some_and(|node| *node != self.node)
         });
-        let after_ms = SWITCHOVER_REQUEST_MS;
-        let moved = tokio::time::timeout(Duration::from_millis(after_ms), moved).await;
+        let moved = within(SWITCHOVER_REQUEST_MS, moved).await;
         drop(request);
-        match moved {
-            Err(_) => Err(ReplicationError::Timeout { after_ms }),
-            Ok(Err(_)) => Err(ReplicationError::ShuttingDown),
-            Ok(Ok(info)) if info.primary.as_ref().is_some_and(|n| n.name == name) => Ok(()),
-            Ok(Ok(_)) => Err(ReplicationError::RoleLost),
+        match &moved?.primary {
+            Some(node) if node.name == name => Ok(()),
+            _ => Err(ReplicationError::RoleLost),
         }
     }
 
