@@ -136,17 +136,7 @@ fn kind_of(message: &Message) -> WireKind {
             previous,
             entries,
             commit,
-        } => {
-            let size = entries
-                .iter()
-                .map(|entry| frame_bytes(entry.payload.len()))
-                .sum();
-            let mut frames = BytesMut::with_capacity(size);
-            for entry in entries {
-                encode_frame(FrameContext::WIRE, 0, entry, &mut frames);
-            }
-            append(*epoch, *previous, *commit, frames.freeze())
-        }
+        } => append(*epoch, *previous, *commit, encode_frames(entries)),
         Message::Ack { epoch, durable } => WireKind::Ack(beat(*epoch, 0, *durable, Micros(0))),
         Message::Heartbeat {
             epoch,
@@ -185,6 +175,16 @@ fn encode_hello(hello: &Hello) -> WireHello {
         attempt: hello.attempt,
         ..WireHello::default()
     }
+}
+
+/// Frames `entries` for an `Append`.
+pub(crate) fn encode_frames(entries: &[Entry]) -> Bytes {
+    let sizes = entries.iter().map(|entry| frame_bytes(entry.payload.len()));
+    let mut frames = BytesMut::with_capacity(sizes.sum());
+    for entry in entries {
+        encode_frame(FrameContext::WIRE, 0, entry, &mut frames);
+    }
+    frames.freeze()
 }
 
 /// Encodes an `Append` whose entries are already framed.

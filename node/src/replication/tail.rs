@@ -3,15 +3,14 @@
 
 use std::collections::VecDeque;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use parking_lot::RwLock;
 use standby_core::{Entry, Epoch, Index, Position};
-use standby_store::log::{
-    ClockEntry, FrameContext, LogError, LogReader, encode_frame, frame_bytes,
-};
+use standby_store::log::{ClockEntry, LogError, LogReader};
 
 use super::log_thread_bytes;
 use crate::limits::TAIL_BYTES;
+use crate::peers::wire::encode_frames;
 
 /// Entries in flight to the disk, and the most recent ones before them.
 #[derive(Debug)]
@@ -117,18 +116,8 @@ impl Tail {
         let Some(last) = entries.last().map(|entry| entry.position) else {
             return Ok(None);
         };
-        let size = entries
-            .iter()
-            .map(|entry| frame_bytes(entry.payload.len()))
-            .sum();
-        let mut bytes = BytesMut::with_capacity(size);
-        for entry in &entries {
-            encode_frame(FrameContext::WIRE, 0, entry, &mut bytes);
-        }
-        Ok(Some(TailFrames {
-            bytes: bytes.freeze(),
-            last,
-        }))
+        let bytes = encode_frames(&entries);
+        Ok(Some(TailFrames { bytes, last }))
     }
 
     /// The approximate size of the log after `index`.
