@@ -24,7 +24,7 @@ use crate::replication::{Command, Shared};
 /// Why a connection closed. Only logged.
 pub(crate) type CloseReason = Box<dyn std::error::Error + Send + Sync>;
 
-const SHUTTING_DOWN: &str = "the process is shutting down";
+pub(super) const SHUTTING_DOWN: &str = "the process is shutting down";
 
 /// The framing of peer messages.
 pub(super) fn codec() -> LengthDelimitedCodec {

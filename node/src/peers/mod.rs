@@ -24,8 +24,9 @@ use standby_core::{Epoch, Index, Position};
 use standby_store::log::LogError;
 use tokio::sync::mpsc::UnboundedSender;
 
+use self::connection::{CloseReason, SHUTTING_DOWN};
 use crate::limits::APPEND_BYTES;
-use crate::replication::{ApplyJob, Command, LogBacklog, Shared, Tail, TailFrames};
+use crate::replication::{ApplyJob, Command, Shared, Tail, TailFrames};
 use crate::tls::Tls;
 
 /// The node state that peer connections use.
@@ -49,8 +50,8 @@ impl<O> PeerContext<O> {
         SessionId(self.sessions.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    fn backlog(&self) -> &LogBacklog {
-        &self.shared.log.backlog
+    fn send(&self, command: Command) -> Result<(), CloseReason> {
+        self.driver.send(command).map_err(|_| SHUTTING_DOWN.into())
     }
 
     /// Reads a batch of entries for another node, as [`Tail::frames`] does.
@@ -85,9 +86,7 @@ impl<O> PeerContext<O> {
             "cannot read the log for another node; it gets a snapshot"
         );
         // The driver stops only when the process exits.
-        let _ = self
-            .driver
-            .send(Command::Input(Input::Released(unreadable)));
+        let _ = self.send(Command::Input(Input::Released(unreadable)));
         let first = unreadable.next();
         Err(LogError::Released { requested, first })
     }

@@ -68,9 +68,7 @@ async fn probe<O>(context: &PeerContext<O>, peer: &PeerAddress) {
     };
     if context.shared.pressure.mtu.record(&peer.name, outcome) {
         // The driver stops only when the process exits.
-        let _ = context
-            .driver
-            .send(Command::Notification(Notification::ReportNow));
+        let _ = context.send(Command::Notification(Notification::ReportNow));
     }
     if let Some(stream) = stream.filter(|_| outcome != MtuOutcome::Arrived) {
         // Otherwise the kernel would keep retransmitting. This fails only on a closed connection.

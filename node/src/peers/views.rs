@@ -98,10 +98,7 @@ impl Querier {
         answered: bool,
     ) -> Result<(), Failure> {
         let (reply, status) = oneshot::channel();
-        context
-            .driver
-            .send(Command::Status(reply))
-            .map_err(|_| "the process is shutting down")?;
+        context.send(Command::Status(reply))?;
         let status = status.await?;
         let leads_alone = |view: &View| view.alone && view.primary == self.node;
         // The primary or standby that this node is in contact with would pass on a later view.
@@ -128,10 +125,7 @@ impl Querier {
                 await_nodes: std::collections::BTreeSet::new(),
                 previous_stopped: false,
             };
-            context
-                .driver
-                .send(Command::Input(input))
-                .map_err(|_| "the process is shutting down")?;
+            context.send(Command::Input(input))?;
         }
         Ok(())
     }

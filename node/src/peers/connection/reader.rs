@@ -162,7 +162,7 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
             }
             (_, Some(Extension::Applied(index))) => {
                 let applied = Notification::PeerApplied(self.session, index);
-                self.command(Command::Notification(applied))?;
+                self.context.send(Command::Notification(applied))?;
             }
             // The operator's push may have reached the follower first.
             (_, Some(Extension::Level(level))) if level > self.context.shared.level() => {
@@ -171,10 +171,11 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
             _ => {}
         }
         let appends = matches!(message, Message::Append { .. });
-        self.command(Command::Input(Input::Message(self.session, message)))?;
+        self.context
+            .send(Command::Input(Input::Message(self.session, message)))?;
         if appends {
             let max_bytes = self.context.shared.memory.log_backlog_bytes();
-            self.context.backlog().below(max_bytes).await;
+            self.context.shared.log.backlog.below(max_bytes).await;
         }
         Ok(())
     }
@@ -200,7 +201,8 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
     async fn begin_snapshot(&self) -> Result<NotifyOnDrop<'a, O>, CloseReason> {
         let session = self.session;
         let (reply, answer) = oneshot::channel();
-        self.command(Command::SnapshotBegins { session, reply })?;
+        self.context
+            .send(Command::SnapshotBegins { session, reply })?;
         let interrupted = Notification::SnapshotInterrupted(session);
         let mut guard = NotifyOnDrop {
             context: self.context,
@@ -218,14 +220,10 @@ impl<'a, O: Send + 'static> Reader<'a, O> {
         let shared = &self.context.shared;
         let supported = shared.setup.capabilities.check_level(level);
         supported.map_err(|error| warn(shared, error))?;
-        self.command(Command::Notification(Notification::RaiseLevel(level)))?;
+        self.context
+            .send(Command::Notification(Notification::RaiseLevel(level)))?;
         shared.level_stored(level).await;
         Ok(())
-    }
-
-    fn command(&self, command: Command) -> Result<(), CloseReason> {
-        let sent = self.context.driver.send(command);
-        sent.map_err(|_| SHUTTING_DOWN.into())
     }
 
     fn apply_job(&self, job: ApplyJob<O>) -> Result<(), CloseReason> {

@@ -229,10 +229,7 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         if stream.sent.index >= stream.upto {
             return Ok(false);
         }
-        let Stream {
-            epoch, sent, upto, ..
-        } = *stream;
-        let frames = self.context.frames(sent, epoch, upto);
+        let frames = self.context.frames(stream.sent, stream.epoch, stream.upto);
         let Some(frames) = frames.await? else {
             return Ok(false);
         };
@@ -253,16 +250,8 @@ impl<'a, O, W: AsyncWrite + Unpin> Writer<'a, O, W> {
         let Some(stream) = &mut self.stream else {
             return Ok(());
         };
-        let Stream {
-            epoch,
-            sent,
-            commit,
-            ..
-        } = *stream;
-        stream.sent_commit = commit;
-        self.sink
-            .send(wire::encode_append(epoch, sent, commit, Bytes::new()))
-            .await?;
-        Ok(())
+        stream.sent_commit = stream.commit;
+        let notice = wire::encode_append(stream.epoch, stream.sent, stream.commit, Bytes::new());
+        Ok(self.sink.send(notice).await?)
     }
 }
