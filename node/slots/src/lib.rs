@@ -63,12 +63,6 @@ struct Candidate {
     eviction: CancellationToken,
 }
 
-enum Eviction {
-    Done,
-    /// The next connection is still too young.
-    PossibleIn(Duration),
-}
-
 impl Slots {
     /// Creates `capacity` slots.
     #[must_use]
@@ -105,10 +99,7 @@ impl Slots {
             if let Ok(permit) = Arc::clone(&self.free).try_acquire_owned() {
                 return Some(self.register(source, permit));
             }
-            let retry_after = match self.unidentified.lock().evict_one()? {
-                Eviction::Done => EVICTION_AGE_MIN,
-                Eviction::PossibleIn(remaining) => remaining,
-            };
+            let retry_after = self.unidentified.lock().evict_one()?;
             if let Some(permit) = self.wait_for_permit(retry_after).await {
                 return Some(self.register(source, permit));
             }
@@ -186,8 +177,9 @@ impl Unidentified {
         }
     }
 
-    /// Evicts the next connection if it is old enough. Returns `None` if none may be evicted.
-    fn evict_one(&mut self) -> Option<Eviction> {
+    /// Evicts the next connection if it is old enough, and returns how long to wait before the next
+    /// attempt. Returns `None` if none may be evicted.
+    fn evict_one(&mut self) -> Option<Duration> {
         // The source with the most connections goes first. In a tie, the oldest connection decides.
         let rank = |of_source: &BTreeMap<u64, Candidate>| {
             (of_source.len(), Reverse(of_source.keys().next().copied()))
@@ -197,11 +189,11 @@ impl Unidentified {
         let (&serial, oldest) = of_source.first_key_value()?;
         let remaining = EVICTION_AGE_MIN.saturating_sub(oldest.idle_since.elapsed());
         if !remaining.is_zero() {
-            return Some(Eviction::PossibleIn(remaining));
+            return Some(remaining);
         }
         oldest.eviction.cancel();
         self.remove(source, serial);
-        Some(Eviction::Done)
+        Some(EVICTION_AGE_MIN)
     }
 }
 
