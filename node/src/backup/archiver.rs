@@ -26,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::failure_log::{FailureLog, Line};
 pub use self::options::Options;
-use super::outcome::Outcome;
 use super::{process_error, termination};
 use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_FLUSH_AT_EXIT_MS, ARCHIVE_THREADS_MAX};
@@ -100,7 +99,7 @@ struct Archiver {
     shutdown: CancellationToken,
 }
 
-pub(crate) fn run(options: Options) -> Result<Outcome> {
+pub(crate) fn run(options: Options) -> Result<String> {
     options
         .logging
         .start(options.cluster_id.as_deref(), NAME)
@@ -127,10 +126,7 @@ pub(crate) fn run(options: Options) -> Result<Outcome> {
     });
     let result = runtime.block_on(archiver.serve());
     runtime.shutdown_background();
-    result.map(|()| Outcome {
-        message: "the archiver stopped".to_owned(),
-        ..Outcome::default()
-    })
+    result.map(|()| "the archiver stopped".to_owned())
 }
 
 impl Archiver {

@@ -6,7 +6,6 @@ use standby_archive::{Archive, Error, Result, Store, StoreOptions, clusters, rfc
 use standby_diagnosis::archives::Summary;
 
 use super::block_on;
-use super::outcome::Outcome;
 use crate::replication::unix_ms;
 
 /// The flags of `archives`.
@@ -20,20 +19,16 @@ pub struct Options {
     store: StoreOptions,
 }
 
-pub(crate) fn run(options: &Options) -> Result<Outcome> {
+pub(crate) fn run(options: &Options) -> Result<String> {
     let store = Store::open(&options.store)?;
-    let message = match options.delete.as_ref().map(|path| path.split_once('/')) {
-        None => block_on(list(store))?,
+    match options.delete.as_ref().map(|path| path.split_once('/')) {
+        None => block_on(list(store)),
         Some(Some((name, id))) => {
             block_on(Archive::new(store.below(name)?, id).remove(unix_ms()))?;
-            format!("deleted {store}/{name}/{id}")
+            Ok(format!("deleted {store}/{name}/{id}"))
         }
-        Some(None) => return Err(Error::configuration("--delete must be NAME/ID")),
-    };
-    Ok(Outcome {
-        message,
-        ..Outcome::default()
-    })
+        Some(None) => Err(Error::configuration("--delete must be NAME/ID")),
+    }
 }
 
 async fn list(parent: Store) -> Result<String> {

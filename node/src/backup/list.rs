@@ -5,7 +5,6 @@ use standby_archive::{Archive, Audit, Error, Result, Store, StoreOptions, rfc333
 use standby_control::archive::ARCHIVE_NOT_FOUND;
 
 use super::block_on;
-use super::outcome::Outcome;
 use super::state::describe_mark;
 use crate::logging::Logging;
 
@@ -19,16 +18,12 @@ pub struct Options {
     logging: Logging,
 }
 
-pub(crate) fn run(options: &Options) -> Result<Outcome> {
+pub(crate) fn run(options: &Options) -> Result<String> {
     options
         .logging
         .start(None, "backups")
         .map_err(Error::configuration)?;
-    let message = block_on(list(Store::open(&options.store)?))?;
-    Ok(Outcome {
-        message,
-        ..Outcome::default()
-    })
+    block_on(list(Store::open(&options.store)?))
 }
 
 async fn list(store: Store) -> Result<String> {

@@ -16,7 +16,6 @@ use standby_mirror::{Mirror, SourceOptions};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-use super::outcome::Outcome;
 use super::{process_error, termination};
 use crate::control::{self, CloseReason, Responder};
 use crate::limits::{CONTROL_SILENT_MS, HANDSHAKE_MS};
@@ -54,7 +53,7 @@ struct Process {
     mirror: Mirror,
 }
 
-pub(crate) fn run(options: Options) -> Result<Outcome> {
+pub(crate) fn run(options: Options) -> Result<String> {
     let logging = options.logging.start(Some(&options.cluster_id), "mirror");
     logging.map_err(Error::configuration)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -69,10 +68,7 @@ pub(crate) fn run(options: Options) -> Result<Outcome> {
     });
     let result = runtime.block_on(process.serve());
     runtime.shutdown_background();
-    result.map(|()| Outcome {
-        message: "the mirror stopped".to_owned(),
-        ..Outcome::default()
-    })
+    result.map(|()| "the mirror stopped".to_owned())
 }
 
 async fn dial(node: v1::FeedSource, tls: Option<Tls>) -> io::Result<Box<dyn Stream>> {

@@ -32,18 +32,23 @@ impl Command {
     /// Runs the command and reports its outcome.
     pub fn run(self) -> ExitCode {
         match self {
-            Self::Archive(options) => report(archiver::run(options), None),
+            Self::Archive(options) => print(archiver::run(options)),
             Self::Restore(options) => {
                 report(restore::run(&options), options.termination_log.as_deref())
             }
             Self::Verify(options) => {
                 report(verify::run(&options), options.termination_log.as_deref())
             }
-            Self::Mirror(options) => report(mirror::run(options), None),
-            Self::Backups(options) => report(list::run(&options), None),
-            Self::Archives(options) => report(archives::run(&options), None),
+            Self::Mirror(options) => print(mirror::run(options)),
+            Self::Backups(options) => print(list::run(&options)),
+            Self::Archives(options) => print(archives::run(&options)),
         }
     }
+}
+
+/// Prints the result of a command that has no termination log.
+fn print(result: Result<String>) -> ExitCode {
+    super::exit_code(result.map(super::print).map_err(Into::into))
 }
 
 /// Prints the result, and writes it as JSON to `termination_log`.
