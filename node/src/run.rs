@@ -46,13 +46,9 @@ use host::NodeHost;
 use ports::{PortWatch, Ports, move_to_runtime};
 use signals::Signals;
 
-/// Runs a node until it receives a termination signal.
-pub fn run(config: &Config) -> anyhow::Result<()> {
-    run_until(config, None)
-}
-
-/// Like [`run`], but with `stop` the caller handles signals and cancels the token instead.
-pub(crate) fn run_until(config: &Config, stop: Option<CancellationToken>) -> anyhow::Result<()> {
+/// Runs a node until it receives a termination signal. With `stop`, the caller handles signals and
+/// cancels the token instead.
+pub fn run(config: &Config, stop: Option<CancellationToken>) -> anyhow::Result<()> {
     match config.interface {
         InterfaceName::Etcd => run_with::<Etcd>(config, &config.etcd, stop),
         InterfaceName::Zeo => run_with::<Zeo>(config, &config.zeo, stop),

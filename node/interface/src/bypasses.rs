@@ -61,12 +61,6 @@ pub struct StarvedRelay {
     pub wants_bypass: bool,
 }
 
-impl Inner {
-    fn is_relay(&self, source: IpAddr) -> bool {
-        self.relays.lock().contains_key(&source.to_canonical())
-    }
-}
-
 /// Counts an address as a relay's until this is dropped.
 #[derive(Debug)]
 pub struct KnownRelay {
@@ -195,7 +189,7 @@ impl Bypasses {
             RouteKind::Service | RouteKind::Node => false,
             RouteKind::Unknown => self.followers_replace_relays(),
         };
-        means_relay && !self.0.is_relay(source)
+        means_relay && !self.0.relays.lock().contains_key(&source.to_canonical())
     }
 
     /// Resolves when the client that has just connected from `source` should reconnect. Some clients

@@ -23,5 +23,5 @@ fn serve(config: &Config, limit_allocator: LimitAllocator) -> anyhow::Result<()>
     Config::warn_of_ignored_variables();
     process::prepare();
     config.memory_limit.map_or(Ok(()), limit_allocator)?;
-    crate::run::run(config)
+    crate::run::run(config, None)
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use standby_control::session::NodeSession;
-use standby_control::v1::order::Order;
 use standby_interface::Interface;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -36,20 +35,6 @@ impl MirrorTarget {
 }
 
 impl Session {
-    /// Serves the holder of a mirror's certificate, which may send none of the operator's commands.
-    pub(super) async fn admit_mirror(
-        &self,
-        io: impl AsyncRead + AsyncWrite + Unpin,
-    ) -> Result<(), CloseReason> {
-        let mut session = NodeSession::new(io);
-        let first = timeout_at(silent_at(), session.recv()).await;
-        let first = first.map_err(|_| CloseReason::Silent)??.unwrap_or_default();
-        match first.order {
-            Some(Order::AttachMirror(_)) => self.serve_mirror(session, first.sequence).await,
-            _ => Err(CloseReason::Mirror),
-        }
-    }
-
     /// Answers the command `AttachMirror`, and then each call.
     pub(super) async fn serve_mirror(
         &self,

@@ -41,22 +41,6 @@ pub trait Responder: Send + Sync + 'static {
     }
 }
 
-impl Responder for Session {
-    async fn respond(
-        &self,
-        io: impl AsyncRead + AsyncWrite + Send + Unpin,
-    ) -> Result<(), CloseReason> {
-        self.run(io).await
-    }
-
-    async fn respond_to_mirror(
-        &self,
-        io: impl AsyncRead + AsyncWrite + Send + Unpin,
-    ) -> Result<(), CloseReason> {
-        self.admit_mirror(io).await
-    }
-}
-
 /// Opens the control port of an archiver or a mirror, and serves it in the background. Returns the
 /// certificates of `tls_dir`, which are reloaded. The error names the flag.
 pub(crate) fn start(

@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
+use super::Responder;
 use super::feed::InvalidFeed;
 use crate::limits::{
     CONTROL_SILENT_MS, SCRUB_REQUEST_BYTES_MAX, SCRUB_REQUESTS_MAX, STATUS_TIMEOUT_MS,
@@ -89,12 +90,11 @@ pub enum CloseReason {
     Mirror,
 }
 
-impl Session {
-    /// Serves an operator until it disconnects.
-    ///
-    /// # Errors
-    /// See [`CloseReason`].
-    pub async fn run<IO: AsyncRead + AsyncWrite + Unpin>(&self, io: IO) -> Result<(), CloseReason> {
+impl Responder for Session {
+    async fn respond(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> Result<(), CloseReason> {
         let mut operator = NodeSession::new(io);
         let mut changed = self.changed.clone();
         let mut silent_at = silent_at();
@@ -133,6 +133,24 @@ impl Session {
         }
     }
 
+    /// The holder of a mirror's certificate may send none of the operator's commands.
+    async fn respond_to_mirror(
+        &self,
+        io: impl AsyncRead + AsyncWrite + Send + Unpin,
+    ) -> Result<(), CloseReason> {
+        let mut session = NodeSession::new(io);
+        let first = timeout_at(silent_at(), session.recv()).await;
+        let first = first.map_err(|_| CloseReason::Silent)??.unwrap_or_default();
+        match first.order {
+            Some(v1::order::Order::AttachMirror(_)) => {
+                self.serve_mirror(session, first.sequence).await
+            }
+            _ => Err(CloseReason::Mirror),
+        }
+    }
+}
+
+impl Session {
     async fn execute(&self, order: v1::Order) -> Result<Option<Refusal>, ConvertError> {
         match order.order {
             Some(v1::order::Order::PushView(mut push)) => {

@@ -82,7 +82,7 @@ impl LocalNode {
         let stopped = stop.clone();
         let thread = std::thread::Builder::new()
             .name("node".into())
-            .spawn(move || run::run_until(&config, Some(stopped)))?;
+            .spawn(move || run::run(&config, Some(stopped)))?;
         Ok(Self {
             socket,
             _socket_directory: directory,

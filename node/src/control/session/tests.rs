@@ -83,7 +83,7 @@ async fn execute_all(
     let mut orders = (1..).zip(orders);
     let mut commands = Vec::new();
     let mut contacts = Vec::new();
-    let running = session.run(far);
+    let running = session.respond(far);
     tokio::pin!(running);
     loop {
         tokio::select! {
