@@ -33,14 +33,11 @@ pub(super) struct Ports {
 impl Ports {
     pub(super) async fn open(config: &Config, driver_thread: &Handle) -> anyhow::Result<Self> {
         let client = reserve(config.client_flag(), &config.client_address())?;
-        let read_only = config.read_only_address();
-        let read_only = read_only
-            .map(|address| reserve("--read-only-listen", &address))
-            .transpose()?;
-        let ha = config.ha_address();
-        let ha = ha
-            .map(|address| reserve("--ha-listen", &address))
-            .transpose()?;
+        let optional = |flag, address: Option<ListenAddress>| {
+            address.map(|address| reserve(flag, &address)).transpose()
+        };
+        let read_only = optional("--read-only-listen", config.read_only_address())?;
+        let ha = optional("--ha-listen", config.ha_address())?;
         let members = config.member_addresses().into_iter();
         let members = members
             .map(|address| reserve("--member-listen", &address))
