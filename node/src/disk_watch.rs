@@ -20,18 +20,7 @@ use crate::limits::{
     APPLY_MIN_FREE_BYTES, CHECKPOINT_MIN_FREE_BYTES, DISK_CHECK_MS, DISK_MIN_BYTES,
     DISK_RESERVE_BYTES, DISK_RESERVE_DIVISOR, DISK_RESERVE_MIN_BYTES, DISK_SPACE_TIMEOUT_MS,
 };
-use crate::replication::{Command, Fatal, Notification, Shared, exit_fatally};
-
-/// The disk is below the minimum size.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the disk of {path} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a \
-     512 MiB volume provides"
-)]
-pub struct DiskTooSmall {
-    path: String,
-    given_bytes: u64,
-}
+use crate::replication::{Command, Notification, Shared, exit_fatally};
 
 /// The space to keep free on a disk of `total_bytes`, so that log segments, compactions and
 /// deletions can still be written.
@@ -47,14 +36,13 @@ fn is_short(space: &DiskSpace) -> bool {
 
 /// Checks that the disk holding `data_dir` has the minimum size.
 pub fn check_size(data_dir: &Path) -> anyhow::Result<()> {
-    let space = disk_space(data_dir)?;
-    if space.total_bytes < DISK_MIN_BYTES {
-        return Err(DiskTooSmall {
-            path: data_dir.display().to_string(),
-            given_bytes: space.total_bytes,
-        }
-        .into());
-    }
+    let given_bytes = disk_space(data_dir)?.total_bytes;
+    anyhow::ensure!(
+        given_bytes >= DISK_MIN_BYTES,
+        "the disk of {} has {given_bytes} bytes; at least {DISK_MIN_BYTES} are needed, which a \
+         512 MiB volume provides",
+        data_dir.display()
+    );
     Ok(())
 }
 
@@ -106,10 +94,8 @@ pub fn start(
 /// deletion, so the node would otherwise keep counting as a durable copy (V1).
 fn exit_if_volume_deleted(data_dir: &Path) {
     if Volume::is_removed(data_dir) {
-        exit_fatally(&Fatal {
-            what: "checking the volume",
-            error: format!("the files in {} were removed", data_dir.display()),
-        });
+        let error = format!("the files in {} were removed", data_dir.display());
+        exit_fatally("checking the volume", &error);
     }
 }
 

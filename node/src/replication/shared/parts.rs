@@ -25,8 +25,6 @@ pub struct Setup {
     pub disk: Option<PathBuf>,
     /// What this build supports.
     pub capabilities: Capabilities,
-    /// The node has no operator and no peers.
-    pub standalone: bool,
     /// The largest payload that the log takes. Small segments lower it.
     pub payload_max_bytes: usize,
 }
@@ -36,29 +34,18 @@ impl Default for Setup {
         Self {
             disk: None,
             capabilities: Capabilities::own(),
-            standalone: false,
             payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
         }
     }
 }
 
 /// Written by the driver.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DriverShared {
     /// When the read lease expires, on the process clock (V5).
     pub lease_until: AtomicU64,
     pub commit: AtomicU64,
     pub commit_raised: Notify,
-}
-
-impl DriverShared {
-    pub fn new(commit: Index) -> Self {
-        Self {
-            lease_until: AtomicU64::new(0),
-            commit: AtomicU64::new(commit.0),
-            commit_raised: Notify::new(),
-        }
-    }
 }
 
 /// Written by the log thread.
