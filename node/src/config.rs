@@ -19,8 +19,6 @@ use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_interface::units::parse_size;
 use standby_interface::{InterfaceOptions, LEVEL_MAX, ListenAddress, cgroup_memory_limit};
 use standby_store::limits::SEGMENT_MAX_BYTES;
-use tracing::level_filters::LevelFilter;
-use tracing_subscriber::EnvFilter;
 
 use crate::file_system::FileSystemOptions;
 use crate::interfaces::{EtcdOptions, ZeoOptions};
@@ -179,7 +177,7 @@ pub struct Config {
     pub log_format: LogFormat,
 
     /// Log level: error, warn, info, debug, trace, or directives such as `standby_node=debug`.
-    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info", value_parser = log_filter)]
+    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info", value_parser = logging::log_filter)]
     pub log_level: String,
 
     /// YAML file with values for these flags, keyed by flag name without the leading dashes. Flags
@@ -279,21 +277,6 @@ fn segment_bytes(text: &str) -> Result<u64, String> {
     given.filter(fits).ok_or_else(|| {
         format!("must be a multiple of 4096 from {SEGMENT_MIN_BYTES} to {SEGMENT_MAX_BYTES}, such as 64Mi")
     })
-}
-
-/// Validates a log filter. A bare word must be a level: otherwise a typo would be taken for a
-/// module name and silence all other modules.
-fn log_filter(text: &str) -> Result<String, String> {
-    let words = text.split(',').map(str::trim);
-    let mut words = words.filter(|word| !word.is_empty() && !word.contains(['=', '[']));
-    if let Some(word) = words.find(|word| word.parse::<LevelFilter>().is_err()) {
-        return Err(format!(
-            "{word:?} is not a log level; use error, warn, info, debug, trace or off, or \
-             MODULE=LEVEL for one module"
-        ));
-    }
-    let parsed = EnvFilter::try_new(text).map_err(|error| error.to_string());
-    parsed.map(|_| text.to_owned())
 }
 
 impl Config {

@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
@@ -38,7 +39,7 @@ pub struct Logging {
     log_format: LogFormat,
 
     /// Log level: error, warn, info, debug or trace.
-    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info")]
+    #[arg(long, env = "STANDBY_LOG_LEVEL", default_value = "info", value_parser = log_filter)]
     log_level: String,
 }
 
@@ -47,6 +48,21 @@ impl Logging {
     pub fn start(&self, cluster_id: Option<&str>, name: &str) -> anyhow::Result<()> {
         start(self.log_format, &self.log_level, cluster_id, name)
     }
+}
+
+/// Validates a log filter. A bare word must be a level: otherwise a typo would be taken for a
+/// module name and silence all other modules.
+pub(crate) fn log_filter(text: &str) -> Result<String, String> {
+    let words = text.split(',').map(str::trim);
+    let mut words = words.filter(|word| !word.is_empty() && !word.contains(['=', '[']));
+    if let Some(word) = words.find(|word| word.parse::<LevelFilter>().is_err()) {
+        return Err(format!(
+            "{word:?} is not a log level; use error, warn, info, debug, trace or off, or \
+             MODULE=LEVEL for one module"
+        ));
+    }
+    let parsed = EnvFilter::try_new(text).map_err(|error| error.to_string());
+    parsed.map(|_| text.to_owned())
 }
 
 /// Starts logging to standard error.

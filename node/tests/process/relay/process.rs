@@ -83,6 +83,7 @@ fn bad_flags_are_named() {
         (format!("{valid} --hold-timeout-ms=0"), "--hold-timeout-ms"),
         (format!("{valid} --cluster-id="), "--cluster-id"),
         (format!("{valid} --log-level=a=b=c"), "--log-level"),
+        (format!("{valid} --log-level=inof"), "is not a log level"),
         (
             format!("{valid} --probe-listen={taken}"),
             "cannot listen on --probe-listen",
