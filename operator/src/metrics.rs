@@ -3,18 +3,16 @@
 mod clusters;
 mod status;
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use prometheus::{
     HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
     TextEncoder,
 };
+use standby_api::GroupStatus;
 use standby_api::backup::BackupStatus;
 use standby_api::migration::MirrorStatus;
-use standby_api::{GroupStatus, StandbyClusterStatus};
 
 use self::clusters::Clusters;
 use self::status::{BACKUPS, GROUPS, MIRRORS, StatusMetrics};
@@ -93,7 +91,6 @@ pub struct Metrics {
     pub mirrors: StatusMetrics<MirrorStatus>,
     failover_steps: HistogramVec,
     clusters: IntGaugeVec,
-    conditions: Mutex<BTreeMap<Key, Vec<(String, String)>>>,
 }
 
 impl Metrics {
@@ -167,24 +164,11 @@ impl Metrics {
             reconcile_errors,
             failover_steps,
             clusters,
-            conditions: Mutex::default(),
         })
-    }
-
-    /// Records a cluster's current status.
-    pub fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
-        self.per_cluster.record_status(key, status);
-        let conditions = status
-            .conditions
-            .iter()
-            .map(|c| (c.type_.clone(), c.status.clone()))
-            .collect();
-        self.conditions.lock().insert(key.clone(), conditions);
     }
 
     /// Stops counting a cluster.
     pub fn forget(&self, key: &Key) {
-        self.conditions.lock().remove(key);
         self.per_cluster.forget(key);
         self.groups.record(key, &[]);
         self.backups.record(key, None);
@@ -206,11 +190,7 @@ impl Metrics {
         self.backups.refresh();
         self.mirrors.refresh();
         self.clusters.reset();
-        for conditions in self.conditions.lock().values() {
-            for (condition, status) in conditions {
-                self.clusters.with_label_values(&[condition, status]).inc();
-            }
-        }
+        self.per_cluster.count_conditions(&self.clusters);
         TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }

@@ -79,7 +79,8 @@ impl Clusters {
         self.tracked.lock().remove(key);
     }
 
-    pub(super) fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
+    /// Records a cluster's current status.
+    pub fn record_status(&self, key: &Key, status: &StandbyClusterStatus) {
         self.update(key, |cluster| cluster.record_status(status));
     }
 
@@ -111,6 +112,15 @@ impl Clusters {
             let certificates = &mut cluster.certificates;
             certificates.retain(|_, certificate| std::mem::take(&mut certificate.seen));
         });
+    }
+
+    /// Adds each cluster's conditions to `counts`, by type and status.
+    pub(super) fn count_conditions(&self, counts: &IntGaugeVec) {
+        for cluster in self.tracked.lock().values() {
+            for [condition, status, _] in &cluster.conditions {
+                counts.with_label_values(&[condition, status]).inc();
+            }
+        }
     }
 
     fn update(&self, key: &Key, change: impl FnOnce(&mut Cluster)) {

@@ -1,3 +1,4 @@
+use standby_api::StandbyClusterStatus;
 use standby_api::reasons::Fault;
 use standby_operator_core::resources::pki::Authority;
 use standby_operator_core::resources::secret;
@@ -21,10 +22,13 @@ fn forgotten_cluster_is_not_counted() {
             ),
             observed_generation: None,
         });
-    metrics.record_status(&key, &status);
+    metrics.per_cluster.track(&key);
+    metrics.per_cluster.record_status(&key, &status);
     let line = "standby_operator_clusters{condition=\"Ready\",status=\"True\"} 1";
     assert!(metrics.text().expect("text").contains(line));
     metrics.forget(&key);
+    // A status write can finish after its cluster was forgotten.
+    metrics.per_cluster.record_status(&key, &status);
     assert!(!metrics.text().expect("text").contains(line));
 }
 
@@ -107,7 +111,7 @@ fn manual_lists_exactly_the_registered_metrics_and_the_chart_uses_no_others() {
     let key = crate::test_support::key();
     let per_cluster = &metrics.per_cluster;
     per_cluster.track(&key);
-    metrics.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
+    per_cluster.record_status(&key, &clusters::tests::status("", &[(2, Fault::PodGone)]));
     metrics.backups.record(&key, Some(&lagging_backup()));
     metrics.backups.refresh();
     metrics.mirrors.record(&key, Some(&lagging_mirror()));

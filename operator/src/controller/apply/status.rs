@@ -34,7 +34,7 @@ pub async fn write(
     policy: CallPolicy,
 ) -> Result<Receipt, ApiError> {
     // Alerts must not depend on the write, which fails while the API server is down.
-    context.metrics.record_status(key, status);
+    context.metrics.per_cluster.record_status(key, status);
     let clusters: Api<StandbyCluster> = Api::namespaced(context.client.clone(), &key.namespace);
     let mut object = json!({
         "apiVersion": format!("{}/{}", names::GROUP, names::VERSION),
