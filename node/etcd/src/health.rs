@@ -1,21 +1,21 @@
 //! The health checks behind `/health`, `/livez`, `/readyz` and grpc.health.v1.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::RoleInfo;
+use standby_interface::{Replication, RoleInfo};
 use tokio::sync::watch;
-use tonic::{Request, Status};
+use tonic::Request;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 
+use crate::error::EtcdError;
 use crate::limits::HEALTH_CHECK_MS;
 use crate::pb::etcdserverpb::RangeRequest;
-use crate::pb::etcdserverpb::kv_server::Kv;
+use crate::pb::etcdserverpb::kv_server::Kv as _;
 use crate::services::guard::HealthCheck;
-
-/// Returns etcd's names of the active alarms (`NOSPACE`, `CORRUPT`).
-pub type AlarmSource = Arc<dyn Fn() -> Vec<&'static str> + Send + Sync>;
+use crate::services::kv::KvService;
+use crate::services::node::Node;
+use crate::state::Outcome;
 
 /// A kind of health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,30 +44,9 @@ impl Check {
 }
 
 /// Runs health checks through the same KV service that clients use.
-pub struct HealthChecks<K> {
-    kv: K,
+pub struct HealthChecks<R> {
+    node: Node<R>,
     role: watch::Receiver<RoleInfo>,
-    alarms: AlarmSource,
-    forwards: bool,
-}
-
-impl<K: Kv> HealthChecks<K> {
-    /// Creates checks that read through `kv`.
-    #[must_use]
-    pub fn new(kv: K, role: watch::Receiver<RoleInfo>, alarms: AlarmSource) -> Self {
-        Self {
-            kv,
-            role,
-            alarms,
-            forwards: false,
-        }
-    }
-
-    /// Sets whether `kv` forwards to the primary, so that no node is a learner.
-    #[must_use]
-    pub fn forwarding(self, forwards: bool) -> Self {
-        Self { forwards, ..self }
-    }
 }
 
 /// The health information that the HTTP endpoints need.
@@ -84,7 +63,7 @@ pub trait HealthSource: Send + Sync + 'static {
 }
 
 #[tonic::async_trait]
-impl<K: Kv> HealthSource for HealthChecks<K> {
+impl<R: Replication<Outcome>> HealthSource for HealthChecks<R> {
     async fn check(&self, check: Check) -> Result<(), String> {
         match check {
             Check::DataCorruption if self.alarms().contains(&"CORRUPT") => {
@@ -94,14 +73,15 @@ impl<K: Kv> HealthSource for HealthChecks<K> {
             Check::SerializableRead => self.read(true).await,
             Check::LinearizableRead => self.read(false).await,
             Check::NonLearner => match self.role.borrow().role {
-                role if role.is_primary() || self.forwards => Ok(()),
+                role if role.is_primary() || self.node.forwards() => Ok(()),
                 _ => Err("not supported for learner".to_owned()),
             },
         }
     }
 
     fn alarms(&self) -> Vec<&'static str> {
-        (self.alarms)()
+        let alarms = self.node.alarms().into_iter();
+        alarms.map(|alarm| alarm.alarm().as_str_name()).collect()
     }
 
     fn knows_leader(&self) -> bool {
@@ -109,7 +89,13 @@ impl<K: Kv> HealthSource for HealthChecks<K> {
     }
 }
 
-impl<K: Kv> HealthChecks<K> {
+impl<R: Replication<Outcome>> HealthChecks<R> {
+    /// Creates the checks of `node`, which take its role from `role`.
+    #[must_use]
+    pub fn new(node: Node<R>, role: watch::Receiver<RoleInfo>) -> Self {
+        Self { node, role }
+    }
+
     async fn read(&self, serializable: bool) -> Result<(), String> {
         let request = RangeRequest {
             key: bytes::Bytes::from_static(b"\0"),
@@ -121,12 +107,11 @@ impl<K: Kv> HealthChecks<K> {
         let mut request = Request::new(request);
         request.extensions_mut().insert(HealthCheck);
         let limit = Duration::from_millis(HEALTH_CHECK_MS);
-        match tokio::time::timeout(limit, self.kv.range(request)).await {
+        let kv = KvService::new(self.node.clone());
+        match tokio::time::timeout(limit, kv.range(request)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err(Status::from(crate::error::EtcdError::Timeout)
-                .message()
-                .to_owned()),
+            Err(_) => Err(EtcdError::Timeout.to_string()),
         }
     }
 }

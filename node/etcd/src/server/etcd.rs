@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::{Bypasses, Departures, Replication, RoleInfo, ServeError};
-use tokio::sync::watch;
+use standby_interface::{Bypasses, Departures, Replication, ServeError};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -21,7 +20,7 @@ use super::request_size::MessageLimits;
 use super::switchover::SwitchoverProxy;
 use super::{Endpoint, HaPort, Traffic, WatchHandler};
 use crate::gateway::Gateway;
-use crate::health::{HealthChecks, HealthSource, grpc_health};
+use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
 use crate::metrics::{self, Measured};
 use crate::services::cluster::ClusterService;
@@ -140,7 +139,8 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let role = node.replication().role();
         let (health, follow_role) = grpc_health(role.clone());
         background.spawn(follow_role);
-        let http = HttpApi::new(health_checks(node, role.clone()), options.registry.clone())?;
+        let checks = HealthChecks::new(node.clone(), role.clone());
+        let http = HttpApi::new(Arc::new(checks), options.registry.clone())?;
         let mut ha = None;
         if let Some(port) = ha_port {
             let (forwarding, follow_role) = Forwarding::new(Arc::clone(&port.host), role);
@@ -150,7 +150,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             let (health, follow_role) = grpc_health(role.clone());
             background.spawn(follow_role);
             let services = self.services(&node, &limits);
-            let http = http.with_health(health_checks(&node, role));
+            let http = http.with_health(Arc::new(HealthChecks::new(node.clone(), role)));
             let dispatch = Dispatch::new(services, health, http, SwitchoverProxy::default());
             ha = Some((port, node, dispatch));
         }
@@ -228,16 +228,3 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
 
 type Services<R> =
     GrpcServices<Traced<KvService<R>>, LeaseService<R>, MaintenanceService<R>, ClusterService<R>>;
-
-fn health_checks<R: Replication<Outcome>>(
-    node: &Node<R>,
-    role: watch::Receiver<RoleInfo>,
-) -> Arc<dyn HealthSource> {
-    let alarmed = node.clone();
-    let alarms = Arc::new(move || {
-        let alarms = alarmed.alarms().into_iter();
-        alarms.map(|alarm| alarm.alarm().as_str_name()).collect()
-    });
-    let checks = HealthChecks::new(KvService::new(node.clone()), role, alarms);
-    Arc::new(checks.forwarding(node.forwards()))
-}

@@ -122,7 +122,7 @@ async fn a_root_password_file_closes_the_node_until_auth_is_on() {
     let not_ready = error(AuthError::NotReady);
     assert_eq!(rejection(f.put(put("k", "v")).await), not_ready);
     assert_eq!(rejection(f.log_in("first").await), not_ready);
-    let checks = HealthChecks::new(f.kv(), f.replication.role(), Arc::new(Vec::new));
+    let checks = HealthChecks::new(f.node.clone(), f.replication.role());
     checks.check(Check::LinearizableRead).await.unwrap();
 
     f.node.maintain_auth(&mut None).await.unwrap();
