@@ -3,14 +3,10 @@
 //! Accepts connections, routes requests to services, and closes connections at shutdown or when the
 //! node loses its role.
 
-mod auth;
 mod authority;
-mod boxed;
 mod closing;
 mod coalesce;
-mod concurrency;
 mod connections;
-mod diagnosis;
 mod dialed;
 mod dispatch;
 mod endpoint;
@@ -40,12 +36,8 @@ use http::{Request, Response};
 use tonic::body::Body;
 use tower::Service;
 
-pub use auth::AuthHandler;
-pub use concurrency::ConcurrencyServices;
 pub use connections::CloseSignals;
-pub use diagnosis::DiagnosisHandler;
 pub(crate) use dialed::Dialed;
-pub use dispatch::{Dispatch, GrpcServices};
 pub use endpoint::{Endpoint, EndpointTls, Identify, Traffic};
 pub use etcd::{EtcdServer, ServerOptions};
 pub use ha::HaPort;
@@ -55,7 +47,6 @@ pub use request_size::MessageLimits;
 pub use standby_interface::TlsSource;
 pub use switchover::SwitchoverProxy;
 pub(crate) use switchover::connect_to_node;
-pub use watch::WatchHandler;
 
 /// A service that answers HTTP requests, is always ready, and is cloned for each request.
 pub trait Handler:

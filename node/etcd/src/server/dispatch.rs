@@ -4,113 +4,68 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use futures::future::BoxFuture;
 use http::{Request, Response, header};
+use standby_interface::Replication;
 use tonic::Status;
 use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
-use super::auth::AuthHandler;
-use super::boxed::ResponseFuture;
-use super::concurrency::ConcurrencyServices;
-use super::diagnosis::DiagnosisHandler;
 use super::request_size::{Limited, MessageLimits};
 use super::switchover::SwitchoverProxy;
-use super::watch::WatchHandler;
+use super::watch;
 use crate::call::read_ahead;
 use crate::http::HttpApi;
-use crate::limits::CLUSTER_REQUEST_BYTES_MAX;
-use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
-use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
-use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
-use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
+use crate::pb::etcdserverpb::auth_server::AuthServer;
+use crate::pb::etcdserverpb::cluster_server::ClusterServer;
+use crate::pb::etcdserverpb::kv_server::KvServer;
+use crate::pb::etcdserverpb::lease_server::LeaseServer;
+use crate::pb::etcdserverpb::maintenance_server::MaintenanceServer;
+use crate::pb::v3electionpb::election_server::ElectionServer;
+use crate::pb::v3lockpb::lock_server::LockServer;
+use crate::services::auth::AuthService;
+use crate::services::cluster::ClusterService;
+use crate::services::diagnosis::DiagnosisService;
+use crate::services::election::ElectionService;
+use crate::services::kv::{KvService, Traced};
+use crate::services::lease::LeaseService;
+use crate::services::lock::LockService;
+use crate::services::maintenance::MaintenanceService;
+use crate::services::watch_gate::WatchGate;
+use crate::state::Outcome;
 
-/// The services of the client port.
-pub struct GrpcServices<K, L, M, C> {
-    /// etcdserverpb.KV
-    pub kv: K,
-    /// etcdserverpb.Watch
-    pub watch: WatchHandler,
-    /// etcdserverpb.Lease
-    pub lease: L,
-    /// etcdserverpb.Maintenance
-    pub maintenance: M,
-    /// etcdserverpb.Cluster
-    pub cluster: C,
-    /// etcdserverpb.Auth
-    pub auth: AuthHandler,
-    /// v3lockpb.Lock and v3electionpb.Election
-    pub concurrency: ConcurrencyServices,
-    /// The HTTP endpoints of `usage` and `top`.
-    pub diagnosis: DiagnosisHandler,
-    /// The limits on the messages of the KV service.
-    pub limits: MessageLimits,
-}
+type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// Routes each request to its service. Cheap to clone.
-pub struct Dispatch<K, L, M, C, H> {
-    servers: Arc<Servers<K, L, M, C, H>>,
+pub(super) struct Dispatch<R, H>(pub Arc<Servers<R, H>>);
+
+/// The services of one port.
+pub(super) struct Servers<R, H> {
+    pub kv: KvServer<Traced<KvService<R>>>,
+    pub watch: Arc<WatchGate<R>>,
+    pub lease: LeaseServer<LeaseService<R>>,
+    pub maintenance: MaintenanceServer<MaintenanceService<R>>,
+    pub cluster: ClusterServer<ClusterService<R>>,
+    pub auth: AuthServer<AuthService<R>>,
+    pub lock: LockServer<LockService<R>>,
+    pub election: ElectionServer<ElectionService<R>>,
+    /// The HTTP endpoints of `usage` and `top`.
+    pub diagnosis: DiagnosisService<R>,
+    /// The limits on the messages of the KV service.
+    pub limits: MessageLimits,
+    pub health: HealthServer<H>,
+    pub http: Arc<HttpApi>,
+    pub proxy: SwitchoverProxy,
 }
 
-struct Servers<K, L, M, C, H> {
-    kv: KvServer<K>,
-    watch: WatchHandler,
-    lease: LeaseServer<L>,
-    maintenance: MaintenanceServer<M>,
-    cluster: ClusterServer<C>,
-    auth: AuthHandler,
-    concurrency: ConcurrencyServices,
-    diagnosis: DiagnosisHandler,
-    limits: MessageLimits,
-    health: HealthServer<H>,
-    http: Arc<HttpApi>,
-    proxy: SwitchoverProxy,
-}
-
-impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Dispatch<K, L, M, C, H> {
-    /// Creates a dispatcher for the given services.
-    #[must_use]
-    pub fn new(
-        services: GrpcServices<K, L, M, C>,
-        health: HealthServer<H>,
-        http: HttpApi,
-        proxy: SwitchoverProxy,
-    ) -> Self {
-        let servers = Servers {
-            kv: KvServer::new(services.kv)
-                .max_decoding_message_size(services.limits.message_bytes())
-                .max_encoding_message_size(usize::MAX),
-            watch: services.watch,
-            lease: LeaseServer::new(services.lease).max_encoding_message_size(usize::MAX),
-            maintenance: MaintenanceServer::new(services.maintenance)
-                .max_encoding_message_size(usize::MAX),
-            cluster: ClusterServer::new(services.cluster)
-                .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX),
-            auth: services.auth,
-            concurrency: services.concurrency,
-            diagnosis: services.diagnosis,
-            limits: services.limits,
-            health,
-            http: Arc::new(http),
-            proxy,
-        };
-        Self {
-            servers: Arc::new(servers),
-        }
-    }
-}
-
-impl<K, L, M, C, H> Clone for Dispatch<K, L, M, C, H> {
+impl<R, H> Clone for Dispatch<R, H> {
     fn clone(&self) -> Self {
-        Self {
-            servers: Arc::clone(&self.servers),
-        }
+        Self(Arc::clone(&self.0))
     }
 }
 
-impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Body>>
-    for Dispatch<K, L, M, C, H>
-{
+impl<R: Replication<Outcome>, H: Health> Service<Request<Body>> for Dispatch<R, H> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = ResponseFuture;
@@ -120,7 +75,7 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Bod
     }
 
     fn call(&mut self, request: Request<Body>) -> ResponseFuture {
-        let servers = &self.servers;
+        let servers = &self.0;
         if !servers.proxy.is_active() || !belongs_to_primary(&request) {
             return servers.handle(request);
         }
@@ -134,7 +89,7 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Service<Request<Bod
     }
 }
 
-impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C, H> {
+impl<R: Replication<Outcome>, H: Health> Servers<R, H> {
     fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
         let path = request.uri().path();
@@ -158,18 +113,28 @@ impl<K: Kv, L: Lease, M: Maintenance, C: Cluster, H: Health> Servers<K, L, M, C,
                 let request = request.map(|body| self.limits.apply(body, memory, is_txn));
                 self.kv.clone().call(request)
             }
-            Some("etcdserverpb.Watch") => (self.watch.0)(streamed(request)),
+            Some("etcdserverpb.Watch") => {
+                let service = Arc::clone(&self.watch);
+                let request = streamed(request);
+                Box::pin(async move {
+                    let opened = watch::open(&service, request).await;
+                    Ok(opened.unwrap_or_else(Status::into_http))
+                })
+            }
             Some("etcdserverpb.Lease") if path.ends_with("/LeaseKeepAlive") => {
                 self.lease.clone().call(streamed(request))
             }
             Some("etcdserverpb.Lease") => self.lease.clone().call(single(request)),
             Some("etcdserverpb.Maintenance") => self.maintenance.clone().call(single(request)),
             Some("etcdserverpb.Cluster") => self.cluster.clone().call(single(request)),
-            Some("v3lockpb.Lock") => (self.concurrency.lock)(single(request)),
-            Some("v3electionpb.Election") => (self.concurrency.election)(single(request)),
+            Some("v3lockpb.Lock") => self.lock.clone().call(single(request)),
+            Some("v3electionpb.Election") => self.election.clone().call(single(request)),
             Some("grpc.health.v1.Health") => self.health.clone().call(single(request)),
-            Some("etcdserverpb.Auth") => (self.auth.0)(single(request)),
-            Some("standby") => (self.diagnosis.0)(request),
+            Some("etcdserverpb.Auth") => self.auth.clone().call(single(request)),
+            Some("standby") => {
+                let response = self.diagnosis.clone().handle(request.map(drop));
+                Box::pin(async { Ok(response.await) })
+            }
             _ if is_grpc(&request) => {
                 let message = format!("{path} is not served by this version of Standby");
                 Box::pin(async move { Ok(Status::unimplemented(message).into_http()) })

@@ -7,27 +7,36 @@ use prometheus::Registry;
 use standby_interface::{Bypasses, Departures, Replication, ServeError};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tonic_health::pb::health_server::HealthServer;
 
-use super::auth::AuthHandler;
-use super::concurrency::ConcurrencyServices;
 use super::connections::CloseSignals;
-use super::diagnosis::DiagnosisHandler;
-use super::dispatch::{Dispatch, GrpcServices};
+use super::dispatch::{Dispatch, Servers};
 use super::fallback::SharedFallback;
 use super::front::{Conversions, Front};
 use super::listen::ClientServer;
 use super::request_size::MessageLimits;
 use super::switchover::SwitchoverProxy;
-use super::{Endpoint, HaPort, Traffic, WatchHandler};
+use super::{Endpoint, HaPort, Traffic};
 use crate::gateway::Gateway;
 use crate::health::{HealthChecks, grpc_health};
 use crate::http::HttpApi;
+use crate::limits::{AUTH_REQUEST_BYTES_MAX, CLUSTER_REQUEST_BYTES_MAX};
 use crate::metrics::{self, Measured};
+use crate::pb::etcdserverpb::auth_server::AuthServer;
+use crate::pb::etcdserverpb::cluster_server::ClusterServer;
+use crate::pb::etcdserverpb::kv_server::KvServer;
+use crate::pb::etcdserverpb::lease_server::LeaseServer;
+use crate::pb::etcdserverpb::maintenance_server::MaintenanceServer;
+use crate::pb::v3electionpb::election_server::ElectionServer;
+use crate::pb::v3lockpb::lock_server::LockServer;
+use crate::services::auth::AuthService;
 use crate::services::cluster::ClusterService;
 use crate::services::diagnosis::DiagnosisService;
+use crate::services::election::ElectionService;
 use crate::services::forwarding::Forwarding;
 use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
+use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
 use crate::services::watch::{HeaderSource, WatchService};
@@ -60,7 +69,7 @@ pub struct EtcdServer<R> {
     node: Node<R>,
     hub: WatchHub,
     maintenance: MaintenanceService<R>,
-    diagnosis: DiagnosisHandler,
+    diagnosis: DiagnosisService<R>,
     options: ServerOptions,
     connections: ClientServer,
 }
@@ -80,7 +89,7 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         let diagnosis = DiagnosisService::new(node.clone(), hub.clone(), connections.top.clone());
         Self {
             maintenance: MaintenanceService::new(node.clone()),
-            diagnosis: DiagnosisHandler::new(diagnosis),
+            diagnosis,
             node,
             hub,
             options,
@@ -149,15 +158,13 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             let node = node.with_forwarding(forwarding);
             let (health, follow_role) = grpc_health(role.clone());
             background.spawn(follow_role);
-            let services = self.services(&node, &limits);
             let http = http.with_health(Arc::new(HealthChecks::new(node.clone(), role)));
-            let dispatch = Dispatch::new(services, health, http, SwitchoverProxy::default());
+            let dispatch = self.dispatch(&node, &limits, health, http, SwitchoverProxy::default());
             ha = Some((port, node, dispatch));
         }
         let proxy = options.proxy.clone();
         let client_node = node.with_switchover(Arc::new(move || proxy.is_active()));
-        let services = self.services(&client_node, &limits);
-        let dispatch = Dispatch::new(services, health, http, options.proxy.clone());
+        let dispatch = self.dispatch(&client_node, &limits, health, http, options.proxy.clone());
         let measured = Measured::new(dispatch, &options.registry)?;
         let front = |services, traffic| Front {
             services,
@@ -198,7 +205,14 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         self.connections.close_all().await;
     }
 
-    fn services(&self, node: &Node<R>, limits: &MessageLimits) -> Services<R> {
+    fn dispatch<H>(
+        &self,
+        node: &Node<R>,
+        limits: &MessageLimits,
+        health: HealthServer<H>,
+        http: HttpApi,
+        proxy: SwitchoverProxy,
+    ) -> Dispatch<R, H> {
         let headers = node.clone();
         let header: HeaderSource = Arc::new(move || headers.header(0));
         let service = WatchService::new(
@@ -209,22 +223,31 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
             node.replication().role(),
             self.options.watch_progress_interval_ms,
         );
-        GrpcServices {
-            watch: WatchHandler::new(WatchGate {
+        Dispatch(Arc::new(Servers {
+            kv: KvServer::new(Traced(KvService::new(node.clone())))
+                .max_decoding_message_size(limits.message_bytes())
+                .max_encoding_message_size(usize::MAX),
+            watch: Arc::new(WatchGate {
                 node: node.clone(),
                 service,
             }),
-            lease: LeaseService::new(node.clone()),
-            maintenance: self.maintenance.with_node(node.clone()),
-            cluster: ClusterService::new(node.clone()),
-            kv: Traced(KvService::new(node.clone())),
-            auth: AuthHandler::new(node),
-            concurrency: ConcurrencyServices::new(node, &self.hub),
+            lease: LeaseServer::new(LeaseService::new(node.clone()))
+                .max_encoding_message_size(usize::MAX),
+            maintenance: MaintenanceServer::new(self.maintenance.with_node(node.clone()))
+                .max_encoding_message_size(usize::MAX),
+            cluster: ClusterServer::new(ClusterService::new(node.clone()))
+                .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX),
+            auth: AuthServer::new(AuthService::new(node.clone()))
+                .max_decoding_message_size(AUTH_REQUEST_BYTES_MAX),
+            lock: LockServer::new(LockService::new(node.clone(), self.hub.clone()))
+                .max_decoding_message_size(limits.message_bytes()),
+            election: ElectionServer::new(ElectionService::new(node.clone(), self.hub.clone()))
+                .max_decoding_message_size(limits.message_bytes()),
             diagnosis: self.diagnosis.clone(),
             limits: limits.clone(),
-        }
+            health,
+            http: Arc::new(http),
+            proxy,
+        }))
     }
 }
-
-type Services<R> =
-    GrpcServices<Traced<KvService<R>>, LeaseService<R>, MaintenanceService<R>, ClusterService<R>>;

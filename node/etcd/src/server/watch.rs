@@ -1,6 +1,4 @@
-//! The Watch service, without the node's type, which the dispatcher need not know.
-
-use std::sync::Arc;
+//! Decodes the requests of the Watch service, which encodes its own responses.
 
 use http::{HeaderValue, Request, Response, header};
 use standby_interface::Replication;
@@ -8,29 +6,12 @@ use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
 
-use super::boxed::BoxedHandler;
 use crate::codec::SmallBuffers;
 use crate::pb::etcdserverpb::WatchRequest;
 use crate::services::watch_gate::WatchGate;
 use crate::state::Outcome;
 
-/// etcdserverpb.Watch
-#[derive(Clone)]
-pub struct WatchHandler(pub(super) BoxedHandler);
-
-impl WatchHandler {
-    pub(super) fn new<R: Replication<Outcome>>(gate: WatchGate<R>) -> Self {
-        let gate = Arc::new(gate);
-        Self(Arc::new(move |request| {
-            let gate = Arc::clone(&gate);
-            Box::pin(
-                async move { Ok(open(&gate, request).await.unwrap_or_else(Status::into_http)) },
-            )
-        }))
-    }
-}
-
-async fn open<R: Replication<Outcome>>(
+pub(super) async fn open<R: Replication<Outcome>>(
     gate: &WatchGate<R>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
