@@ -85,7 +85,7 @@ impl<R: Replication<Outcome>> HealthSource for HealthChecks<R> {
     }
 
     fn knows_leader(&self) -> bool {
-        serves(&self.role.borrow())
+        knows_leader(&self.role.borrow())
     }
 }
 
@@ -117,7 +117,7 @@ impl<R: Replication<Outcome>> HealthChecks<R> {
 }
 
 /// Whether a live primary is known, so that the node is useful for more than status requests.
-fn serves(role: &RoleInfo) -> bool {
+pub(crate) fn knows_leader(role: &RoleInfo) -> bool {
     role.primary.is_some() && role.primary_alive
 }
 
@@ -129,7 +129,7 @@ pub fn grpc_health(
     let (reporter, server) = tonic_health::server::health_reporter();
     let follow = async move {
         loop {
-            let serving = serves(&role.borrow_and_update());
+            let serving = knows_leader(&role.borrow_and_update());
             let status = if serving {
                 ServingStatus::Serving
             } else {

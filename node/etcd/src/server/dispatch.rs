@@ -32,7 +32,7 @@ use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
 use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
-use crate::services::watch_gate::WatchGate;
+use crate::services::watch::WatchService;
 use crate::state::Outcome;
 
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
@@ -43,7 +43,7 @@ pub(super) struct Dispatch<R, H>(pub Arc<Servers<R, H>>);
 /// The services of one port.
 pub(super) struct Servers<R, H> {
     pub kv: KvServer<Traced<KvService<R>>>,
-    pub watch: Arc<WatchGate<R>>,
+    pub watch: Arc<WatchService<R>>,
     pub lease: LeaseServer<LeaseService<R>>,
     pub maintenance: MaintenanceServer<MaintenanceService<R>>,
     pub cluster: ClusterServer<ClusterService<R>>,

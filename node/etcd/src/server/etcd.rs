@@ -39,8 +39,7 @@ use crate::services::lease::LeaseService;
 use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
-use crate::services::watch::{HeaderSource, WatchService};
-use crate::services::watch_gate::WatchGate;
+use crate::services::watch::WatchService;
 use crate::state::Outcome;
 use crate::watch::WatchHub;
 
@@ -213,24 +212,16 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         http: HttpApi,
         proxy: SwitchoverProxy,
     ) -> Dispatch<R, H> {
-        let headers = node.clone();
-        let header: HeaderSource = Arc::new(move || headers.header(0));
-        let service = WatchService::new(
+        let watch = WatchService::new(
+            node.clone(),
             self.hub.clone(),
-            node.view().clone(),
-            header,
-            Arc::clone(node.guard()),
-            node.replication().role(),
             self.options.watch_progress_interval_ms,
         );
         Dispatch(Arc::new(Servers {
             kv: KvServer::new(Traced(KvService::new(node.clone())))
                 .max_decoding_message_size(limits.message_bytes())
                 .max_encoding_message_size(usize::MAX),
-            watch: Arc::new(WatchGate {
-                node: node.clone(),
-                service,
-            }),
+            watch: Arc::new(watch),
             lease: LeaseServer::new(LeaseService::new(node.clone()))
                 .max_encoding_message_size(usize::MAX),
             maintenance: MaintenanceServer::new(self.maintenance.with_node(node.clone()))

@@ -8,11 +8,11 @@ use tonic::{Status, Streaming};
 
 use crate::codec::SmallBuffers;
 use crate::pb::etcdserverpb::WatchRequest;
-use crate::services::watch_gate::WatchGate;
+use crate::services::watch::WatchService;
 use crate::state::Outcome;
 
 pub(super) async fn open<R: Replication<Outcome>>(
-    gate: &WatchGate<R>,
+    service: &WatchService<R>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     if request.uri().path() != "/etcdserverpb.Watch/Watch" {
@@ -20,7 +20,8 @@ pub(super) async fn open<R: Replication<Outcome>>(
     }
     let decoder = SmallBuffers::<(), WatchRequest>::default().decoder();
     let request = request.map(|body| Streaming::new_request(decoder, body, None, None));
-    let mut response = Response::new(gate.watch(tonic::Request::from_http(request)).await?);
+    let body = service.watch(tonic::Request::from_http(request)).await?;
+    let mut response = Response::new(body);
     let grpc = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, grpc);
     Ok(response)

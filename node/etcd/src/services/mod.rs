@@ -25,7 +25,6 @@ mod sweep;
 mod tenant_quota;
 mod validate;
 pub mod watch;
-pub(crate) mod watch_gate;
 mod write_queue;
 
 #[cfg(test)]

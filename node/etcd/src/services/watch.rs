@@ -11,28 +11,30 @@ mod responses;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Role, RoleInfo};
+use standby_interface::{Replication, Role, RoleInfo};
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Request, Status, Streaming};
 
 use super::guard::{Credentials, Guard};
+use super::node::{Node, wants_leader};
 use crate::error::EtcdError;
+use crate::health::knows_leader;
 use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_PROGRESS_INTERVAL_MIN_MS, WATCH_PROGRESS_INTERVAL_MS,
 };
 use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest};
-use crate::state::ReadView;
+use crate::state::{Outcome, ReadView};
 use crate::watch::WatchHub;
 
 use responses::Responses;
 
 /// Builds response headers with everything but the revision.
-pub type HeaderSource = Arc<dyn Fn() -> ResponseHeader + Send + Sync>;
+type HeaderSource = Arc<dyn Fn() -> ResponseHeader + Send + Sync>;
 
 /// etcdserverpb.Watch
-#[derive(Clone)]
-pub struct WatchService {
+pub struct WatchService<R> {
+    node: Node<R>,
     parts: Arc<Parts>,
 }
 
@@ -41,36 +43,44 @@ struct Parts {
     view: ReadView,
     header: HeaderSource,
     guard: Arc<Guard>,
-    role: watch::Receiver<RoleInfo>,
     progress_interval: Duration,
 }
 
-impl WatchService {
-    /// Creates the service for `hub` and the `view` of the same state. `progress_interval_ms` is
-    /// raised to the minimum; `None` means [`WATCH_PROGRESS_INTERVAL_MS`].
+impl<R: Replication<Outcome>> WatchService<R> {
+    /// Creates the service for `node`. `hub` must be the event sink of the same state.
+    /// `progress_interval_ms` is raised to the minimum; `None` means [`WATCH_PROGRESS_INTERVAL_MS`].
     #[must_use]
-    pub fn new(
-        hub: WatchHub,
-        view: ReadView,
-        header: HeaderSource,
-        guard: Arc<Guard>,
-        role: watch::Receiver<RoleInfo>,
-        progress_interval_ms: Option<u64>,
-    ) -> Self {
+    pub fn new(node: Node<R>, hub: WatchHub, progress_interval_ms: Option<u64>) -> Self {
         let interval_ms = progress_interval_ms
             .unwrap_or(WATCH_PROGRESS_INTERVAL_MS)
             .max(WATCH_PROGRESS_INTERVAL_MIN_MS);
-        let progress_interval = Duration::from_millis(interval_ms);
-        let parts = Parts {
+        let headers = node.clone();
+        let parts = Arc::new(Parts {
             hub,
-            view,
-            header,
-            guard,
-            role,
-            progress_interval,
+            view: node.view().clone(),
+            header: Arc::new(move || headers.header(0)),
+            guard: Arc::clone(node.guard()),
+            progress_interval: Duration::from_millis(interval_ms),
+        });
+        Self { node, parts }
+    }
+
+    /// On the HA port, delays a new stream that would be refused only because a failover is in
+    /// progress, or because this node has not applied what its token depends on.
+    async fn await_failover(&self, who: &Credentials) {
+        let Some(forwarding) = self.node.forwarding() else {
+            return;
         };
-        Self {
-            parts: Arc::new(parts),
+        // This catches up if the token is refused. The stream refuses each watch, as etcd does.
+        let _ = self.node.authorize(who, |_| Ok(())).await;
+        if wants_leader(who.metadata()) {
+            let mut role = self.node.replication().role();
+            let known =
+                role.wait_for(|info| info.primary_alive || info.role == Role::PrimaryWaiting);
+            tokio::select! {
+                _ = known => {}
+                () = forwarding.leader_lost() => {}
+            }
         }
     }
 
@@ -79,25 +89,20 @@ impl WatchService {
         &self,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Body, Status> {
-        let metadata = request.metadata();
-        let needs_leader = metadata
-            .get("hasleader")
-            .is_some_and(|value| value == "true");
+        let (who, inbound) = Credentials::split(request);
+        self.await_failover(&who).await;
+        let needs_leader = wants_leader(who.metadata());
+        let role = self.node.replication().role();
         let may_open = |role: &RoleInfo| knows_leader(role) || role.role == Role::PrimaryWaiting;
         // Clients treat "no leader" as the end of their watch, so a waiting primary accepts the
         // stream. It will soon either serve or close it.
-        if needs_leader && !may_open(&self.parts.role.borrow()) {
+        if needs_leader && !may_open(&role.borrow()) {
             return Err(EtcdError::NoLeader.into());
         }
-        let (who, inbound) = Credentials::split(request);
         self.parts.guard.await_enforced().await?;
-        let end = close_status(self.parts.role.clone(), needs_leader);
+        let end = close_status(role, needs_leader);
         Ok(Responses::new(Arc::clone(&self.parts), who, inbound, end).into_body())
     }
-}
-
-fn knows_leader(role: &RoleInfo) -> bool {
-    role.primary.is_some() && role.primary_alive
 }
 
 /// Resolves once no primary has been known for [`NO_LEADER_TIMEOUT_MS`].
