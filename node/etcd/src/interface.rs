@@ -159,7 +159,7 @@ impl Interface for Etcd {
         let mut auth = self.options.auth.clone();
         auth.site_secrets = host.site_secrets();
         auth.declared_users = host.declared_users();
-        let node = Node::with_auth(node_parts, self.options.request_limits(), &auth);
+        let node = Node::new(node_parts, self.options.request_limits(), &auth);
         node.check_root_password_file()?;
         self.node.get_or_init(|| node.clone());
         let memory = self.view.memory().clone();
@@ -191,7 +191,7 @@ impl Interface for Etcd {
             if let Some(ready) = ready {
                 shutdown.run_until_cancelled(ready).await;
             }
-            let result = server.serve_with(endpoints, ha_port, shutdown).await;
+            let result = server.serve(endpoints, ha_port, shutdown).await;
             drop(reserved);
             times::save_at_exit(&self.view, &self.dir).await;
             result

@@ -102,24 +102,12 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
         &self.options.proxy
     }
 
-    /// Serves on all `endpoints` until `shutdown`, and returns once all connections are closed.
-    /// Call it only once.
+    /// Serves on all `endpoints` and the `ha_port` until `shutdown`, and returns once all connections
+    /// are closed. Call it only once.
     ///
     /// # Errors
-    /// If the registry already has a server's metrics.
+    /// If the registry already has a server's metrics, or the HA port cannot be opened.
     pub async fn serve(
-        &self,
-        endpoints: Vec<Endpoint>,
-        shutdown: CancellationToken,
-    ) -> Result<(), ServeError> {
-        self.serve_with(endpoints, None, shutdown).await
-    }
-
-    /// Like [`Self::serve`], with an HA port.
-    ///
-    /// # Errors
-    /// Also if the HA port cannot be opened.
-    pub async fn serve_with(
         &self,
         endpoints: Vec<Endpoint>,
         ha_port: Option<HaPort>,

@@ -105,18 +105,8 @@ impl<R> Clone for Node<R> {
 }
 
 impl<R: Replication<Outcome>> Node<R> {
-    /// Creates the shared context, with etcd's default limits.
-    pub fn new(parts: NodeParts<R>) -> Self {
-        Self::with_limits(parts, RequestLimits::default())
-    }
-
-    /// Creates the shared context, with etcd's default settings for auth.
-    pub fn with_limits(parts: NodeParts<R>, limits: RequestLimits) -> Self {
-        Self::with_auth(parts, limits, &AuthOptions::default())
-    }
-
     /// Creates the shared context.
-    pub fn with_auth(parts: NodeParts<R>, limits: RequestLimits, auth: &AuthOptions) -> Self {
+    pub fn new(parts: NodeParts<R>, limits: RequestLimits, auth: &AuthOptions) -> Self {
         let status = parts.replication.status();
         let quota_bytes = match parts.quota_backend_bytes {
             Some(0) => Some(DEFAULT_QUOTA_BYTES),

@@ -74,7 +74,7 @@ impl LocalServer {
         };
         let mut auth = AuthOptions::default();
         auth.bcrypt_cost = Some(4);
-        let node = Node::with_auth(parts, limits, &auth);
+        let node = Node::new(parts, limits, &auth);
         let server = EtcdServer::new(node, hub, options);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
@@ -91,7 +91,7 @@ impl LocalServer {
         };
         tokio::spawn(async move {
             serving
-                .serve(vec![endpoint], until)
+                .serve(vec![endpoint], None, until)
                 .await
                 .expect("metrics are registered once");
         });

@@ -6,8 +6,8 @@ use futures::FutureExt as _;
 use tonic::metadata::MetadataValue;
 
 use super::*;
+use crate::auth::ROOT;
 use crate::auth::tests::{machine, revoke_role, run_as};
-use crate::auth::{AuthOptions, ROOT};
 use crate::command;
 use crate::error::AuthError;
 use crate::health::{Check, HealthChecks, HealthSource};
@@ -17,7 +17,6 @@ use crate::pb::etcdserverpb::{
     AuthenticateRequest,
 };
 use crate::services::auth::AuthService;
-use crate::services::node::RequestLimits;
 
 impl Fixture {
     /// A node with `--root-password-file`.
@@ -32,7 +31,7 @@ impl Fixture {
             quota_backend_bytes: None,
             clock: Arc::<ManualClock>::clone(&fixture.clock),
         };
-        fixture.node = Node::with_auth(parts, RequestLimits::default(), &options);
+        fixture.node = Node::new(parts, RequestLimits::default(), &options);
         fixture
     }
 

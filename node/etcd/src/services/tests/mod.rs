@@ -30,7 +30,8 @@ use super::cluster::ClusterService;
 use super::kv::KvService;
 use super::lease::LeaseService;
 use super::maintenance::MaintenanceService;
-use super::node::{Clock, Node, NodeParts, member_id};
+use super::node::{Clock, Node, NodeParts, RequestLimits, member_id};
+use crate::auth::AuthOptions;
 use crate::limits::{LEASE_PROMOTION_GRACE_MS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
 use crate::pb::etcdserverpb::cluster_server::Cluster;
 use crate::pb::etcdserverpb::kv_server::Kv;
@@ -199,12 +200,13 @@ impl Fixture {
             moves: Mutex::default(),
         });
         let clock = Arc::new(ManualClock::default());
-        let node = Node::new(NodeParts {
+        let parts = NodeParts {
             replication: Arc::clone(&replication),
             view,
             quota_backend_bytes,
             clock: Arc::<ManualClock>::clone(&clock),
-        });
+        };
+        let node = Node::new(parts, RequestLimits::default(), &AuthOptions::default());
         Self {
             replication,
             clock,

@@ -14,7 +14,6 @@ use crate::memory::{MEMORY_CALL_BYTES, Pressure, Purpose};
 use crate::pb::authpb::permission::Type;
 use crate::pb::commandpb::auth_change::Change;
 use crate::pb::etcdserverpb::AuthUserGrantRoleRequest;
-use crate::services::node::RequestLimits;
 use crate::services::validate::put_cost;
 
 const QUOTA: u64 = 1 << 20;
@@ -68,7 +67,7 @@ impl Fixture {
         Self {
             replication: Arc::clone(&self.replication),
             clock: Arc::clone(&self.clock),
-            node: Node::with_limits(parts, limits),
+            node: Node::new(parts, limits, &AuthOptions::default()),
         }
     }
 
