@@ -27,8 +27,8 @@ use standby_etcd::pb::etcdserverpb::{
     AlarmRequest, AlarmType, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest,
     WatchResponse,
 };
-use standby_etcd::server::{ALPN_PROTOCOLS, Endpoint, EndpointTls, TlsSource};
-use standby_interface::{ClientIdentity, Role};
+use standby_etcd::server::{ALPN_PROTOCOLS, Endpoint, EndpointTls, TlsSource, Traffic};
+use standby_interface::{ClientIdentity, Listener, Role};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -214,7 +214,8 @@ async fn tls_offers_both_protocols_and_picks_up_a_rotated_certificate() {
             trust: standby_interface::tls::Trust::default(),
             allows_plaintext: false,
         }),
-        ..Endpoint::plaintext(listener)
+        listener: Listener::Tcp(listener),
+        traffic: Traffic::All,
     };
     let serving = tokio::spawn(async move { port.serve(endpoint, service, until).await });
 

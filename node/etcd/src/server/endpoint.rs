@@ -14,7 +14,7 @@ use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
 use standby_interface::tls::{Expected, TLS_HANDSHAKE, Trust};
 use standby_interface::{ClientIdentity, Listener, Stream, TlsSource, limit_unsent};
 use tokio::io::AsyncReadExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 
@@ -64,16 +64,6 @@ pub struct EndpointTls {
 }
 
 impl Endpoint {
-    /// A port that serves everything without TLS.
-    #[must_use]
-    pub fn plaintext(listener: TcpListener) -> Self {
-        Self {
-            listener: Listener::Tcp(listener),
-            tls: None,
-            traffic: Traffic::All,
-        }
-    }
-
     /// How the port's clients must begin, or `None` if it serves them with and without TLS.
     pub(super) fn expected(&self) -> Option<Expected> {
         match &self.tls {

@@ -4,10 +4,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use standby_etcd::auth::AuthOptions;
-use standby_etcd::server::{Endpoint, EndpointTls, EtcdServer, ServerOptions};
+use standby_etcd::server::{Endpoint, EndpointTls, EtcdServer, ServerOptions, Traffic};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
 use standby_etcd::watch::WatchHub;
+use standby_interface::Listener;
 use standby_store::engine::MemoryEngine;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -87,7 +88,8 @@ impl LocalServer {
         let until = shutdown.clone();
         let endpoint = Endpoint {
             tls,
-            ..Endpoint::plaintext(listener)
+            listener: Listener::Tcp(listener),
+            traffic: Traffic::All,
         };
         tokio::spawn(async move {
             serving
