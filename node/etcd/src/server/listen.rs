@@ -319,7 +319,7 @@ impl<S: Handler> Connection<S> {
         let (reader, writer) = tokio::io::split(io);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let writer = Coalescing::new(writer, self.server.memory.clone());
-        let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
+        let io = tokio::io::join(reader, DelayedPingAcks::new(writer));
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);

@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep};
 
 use crate::frame_cursor::FrameCursor;
@@ -22,7 +22,7 @@ use crate::limits::{PING_ACK_FLUSH_BYTES, PING_ACK_MAX_DELAY_MS, PING_ACK_MIN_DE
 const PING_ACK_BYTES: usize = 17;
 const PING_ACK_HEADER: [u8; 9] = [0, 0, 8, 6, 1, 0, 0, 0, 0];
 
-/// A connection that delays its ping ACKs.
+/// A connection's writer that delays its ping ACKs.
 pub(super) struct DelayedPingAcks<IO> {
     io: IO,
     /// The delayed ACK, or the rest of one that is partly sent.
@@ -161,16 +161,6 @@ impl<IO: AsyncWrite + Unpin> DelayedPingAcks<IO> {
             left -= taken;
         }
         Poll::Ready(Ok(sent))
-    }
-}
-
-impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for DelayedPingAcks<IO> {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.io).poll_read(context, buffer)
     }
 }
 
