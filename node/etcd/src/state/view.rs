@@ -35,7 +35,7 @@ use crate::pb::etcdserverpb::{AlarmMember, PutRequest, RangeRequest, RangeRespon
 use crate::pb::mirrorpb::Mirroring;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::{
-    History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
+    HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
 };
 
 /// A value does not grow by returning to the size of one of this many versions. That of a leader's
@@ -475,8 +475,11 @@ fn push_event(revisions: &mut Vec<RevisionEvents>, rev: Rev, event: Event) {
     }
 }
 
-impl History for ReadView {
-    fn read(
+impl ReadView {
+    /// Returns the events of revisions `from..=to` that match `filter`. Stops at a revision
+    /// boundary after about `limit_bytes`. A concurrent compaction either fails the read or does not
+    /// affect it.
+    pub fn read_history(
         &self,
         from: i64,
         to: i64,

@@ -90,17 +90,3 @@ pub enum HistoryError {
     #[error("history: {0}")]
     Storage(String),
 }
-
-/// The uncompacted event history. A concurrent compaction either fails a read or does not affect
-/// it.
-pub trait History: Send + Sync + 'static {
-    /// Returns the events of revisions `from..=to` that match `filter`. Stops at a revision
-    /// boundary after about `limit_bytes`.
-    fn read(
-        &self,
-        from: i64,
-        to: i64,
-        filter: &dyn KeyFilter,
-        limit_bytes: usize,
-    ) -> Result<HistoryChunk, HistoryError>;
-}

@@ -19,7 +19,7 @@ mod tests;
 
 pub use self::core::{WatchCore, WatchCounts};
 pub use event::SharedEvent;
-pub use history::{History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
+pub use history::{HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents};
 pub use hub::{WatchHub, WatchStream};
 pub use metrics::register_metrics;
 pub use plan::{Deliveries, ReadPlan};

@@ -15,9 +15,7 @@ use crate::error::EtcdError;
 use crate::limits::{WATCH_FRAGMENT_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_FIRST_BYTES};
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::ResponseHeader;
-use crate::watch::{
-    History as _, HistoryError, Item, ItemKind, ReadPlan, WatchStream, delivery_bytes,
-};
+use crate::watch::{HistoryError, Item, ItemKind, ReadPlan, WatchStream, delivery_bytes};
 
 /// The history reads of one stream. Each runs in a task, so that its turn never waits for the client.
 #[derive(Default)]
@@ -72,7 +70,11 @@ async fn read(
         plan.to = parts.hub.revision();
         let max_bytes = parts.view.memory().half_response_max();
         plan.limit_memory(Allowance::up_to(max_bytes).within(memory, 0));
-        let read = run_blocking(|| parts.view.read(plan.from, plan.to, &plan, limit_bytes));
+        let read = run_blocking(|| {
+            parts
+                .view
+                .read_history(plan.from, plan.to, &plan, limit_bytes)
+        });
         match read {
             Err(HistoryError::Storage(reason)) => return Err(EtcdError::Storage(reason)),
             Err(ref error @ HistoryError::TooLarge { .. }) => {
@@ -108,7 +110,9 @@ pub(super) fn reload(
     let watch_id = item.watch_id;
     let revision = item.revision;
     let read = move || {
-        let chunk = view.read(plan.from, plan.to, &plan, usize::MAX).ok()?;
+        let chunk = view
+            .read_history(plan.from, plan.to, &plan, usize::MAX)
+            .ok()?;
         let events = ItemKind::Events(options, plan.distribute(&chunk).into_events()?);
         Some(Item::plain(watch_id, revision, events).encode(header, WATCH_FRAGMENT_BYTES))
     };

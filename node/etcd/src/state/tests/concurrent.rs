@@ -6,7 +6,7 @@ use std::thread;
 use super::*;
 use crate::pb::etcdserverpb::response_op::Response;
 use crate::state::ReadView;
-use crate::watch::{History, HistoryError, Interest};
+use crate::watch::{HistoryError, Interest};
 
 const REVISIONS: i64 = 3_000;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
@@ -91,7 +91,7 @@ fn readers_never_see_part_of_a_revision() {
             let all = |_: &Bytes| Interest::WithPrevious;
             while !done.load(Ordering::Relaxed) {
                 let from = view.current_revision();
-                match view.read(from + 1, i64::MAX, &all, usize::MAX) {
+                match view.read_history(from + 1, i64::MAX, &all, usize::MAX) {
                     Ok(chunk) => {
                         assert!(chunk.revisions.iter().all(|r| r.events.len() == KEYS.len()));
                     }

@@ -6,7 +6,7 @@ use standby_core::NewHistory;
 
 use super::*;
 use crate::state::EventSink;
-use crate::watch::{History, HistoryError, Interest, RevisionEvents};
+use crate::watch::{HistoryError, Interest, RevisionEvents};
 
 /// Records the revisions published to watchers, with jumps as negative numbers.
 #[derive(Default)]
@@ -74,7 +74,7 @@ fn surviving_keys_are_readable_and_earlier_revisions_are_compacted() {
     }
     assert_eq!(m.at(14), Err(EtcdError::FutureRevision));
     let all = |_: &Bytes| Interest::Events;
-    let history = m.state.view().read(5, 13, &all, 1 << 20);
+    let history = m.state.view().read_history(5, 13, &all, 1 << 20);
     assert!(matches!(
         history,
         Err(HistoryError::Compacted { compacted: 13 })

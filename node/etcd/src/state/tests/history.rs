@@ -7,7 +7,7 @@ use super::*;
 use crate::limits::WATCH_SEARCH_REVISIONS_MIN;
 use crate::pb::mvccpb::event::EventType;
 use crate::state::EventSink;
-use crate::watch::{History, HistoryError, Interest, KeyFilter, KeyRange, RevisionEvents};
+use crate::watch::{HistoryError, Interest, KeyFilter, KeyRange, RevisionEvents};
 
 #[derive(Default)]
 struct RecordingSink(Mutex<Vec<RevisionEvents>>);
@@ -48,7 +48,7 @@ fn history(
     let all = |_: &Bytes| Interest::WithPrevious;
     m.state
         .view()
-        .read(from, i64::MAX, &all, limit_bytes)
+        .read_history(from, i64::MAX, &all, limit_bytes)
         .map(|chunk| chunk.revisions)
 }
 
@@ -81,7 +81,7 @@ fn history_matches_the_live_events() {
 fn history_read_stops_at_a_revision_boundary() {
     let (m, _) = machine();
     let all = |_: &Bytes| Interest::Events;
-    let chunk = m.state.view().read(3, 4, &all, 1).unwrap();
+    let chunk = m.state.view().read_history(3, 4, &all, 1).unwrap();
     assert_eq!((chunk.revisions.len(), chunk.covered), (1, 3));
     assert_eq!(chunk.revisions[0].events.len(), 2);
 }
@@ -94,7 +94,7 @@ fn history_read_without_matches_stops_at_the_scan_limit() {
         m.put(put("a", &value)).unwrap();
     }
     let nothing = |_: &Bytes| Interest::Skip;
-    let read = |from| m.state.view().read(from, 21, &nothing, 1).unwrap();
+    let read = |from| m.state.view().read_history(from, 21, &nothing, 1).unwrap();
     let first = read(2);
     assert_eq!(first.revisions, []);
     assert!((2..21).contains(&first.covered), "{}", first.covered);
@@ -157,7 +157,7 @@ fn history_read_takes_only_the_matching_changes() {
     let read = |from, key: &str, end: &str| {
         let range = KeyRange::of_request(&bytes(key), &bytes(end)).unwrap();
         let filter = RangeFilter([range].into());
-        let chunk = m.state.view().read(from, END, &filter, 1).unwrap();
+        let chunk = m.state.view().read_history(from, END, &filter, 1).unwrap();
         let revisions = chunk.revisions.iter().map(|events| events.revision);
         (revisions.collect::<Vec<_>>(), chunk.covered)
     };
@@ -168,7 +168,7 @@ fn history_read_takes_only_the_matching_changes() {
     assert_eq!(read(5, "b", "\0"), (vec![5], 5));
     m.compact(10).unwrap();
     let filter = RangeFilter([KeyRange::Key(bytes("a"))].into());
-    let result = m.state.view().read(5, END, &filter, 1);
+    let result = m.state.view().read_history(5, END, &filter, 1);
     assert!(matches!(
         result,
         Err(HistoryError::Compacted { compacted: 10 })
@@ -212,7 +212,7 @@ fn large_revision_is_read_apart_from_earlier_ones() {
     m.put(put("b", &"x".repeat(3_000))).unwrap();
     let all = |_: &Bytes| Interest::Events;
     for from in [2, 3] {
-        let chunk = m.state.view().read(from, 3, &all, 1_000).unwrap();
+        let chunk = m.state.view().read_history(from, 3, &all, 1_000).unwrap();
         assert_eq!((chunk.revisions.len(), chunk.covered), (1, from));
     }
 }

@@ -18,9 +18,7 @@ use crate::limits::{READ_ATTEMPTS, RECORD_CACHE_BYTES, RECORDS_PER_PART};
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::pb::etcdserverpb::response_op::Response;
-use crate::watch::{
-    History, HistoryChunk, HistoryError, Interest, ItemKind, WatchHub, WatchStream,
-};
+use crate::watch::{HistoryChunk, HistoryError, Interest, ItemKind, WatchHub, WatchStream};
 
 type Hook = Box<dyn FnOnce() + Send>;
 
@@ -125,7 +123,7 @@ fn written() -> (Machine, Arc<HookedEngine>) {
 
 fn read(view: &crate::state::ReadView) -> Read {
     let all = |_: &Bytes| Interest::Events;
-    view.read(2, 3, &all, usize::MAX)
+    view.read_history(2, 3, &all, usize::MAX)
 }
 
 #[test]
@@ -380,7 +378,10 @@ fn watcher_created_while_a_revision_is_applied_gets_its_events() {
     engine.before_gets.lock().push_back(Box::new(create));
     m.delete(delete("a", "z"));
     let plan = late.plan().expect("the watcher reads history");
-    late.complete_read(&plan, m.state.view().read(plan.from, plan.to, &plan, 1));
+    late.complete_read(
+        &plan,
+        m.state.view().read_history(plan.from, plan.to, &plan, 1),
+    );
     let ItemKind::Events(_, events) = late.take().unwrap().kind else {
         panic!("no events");
     };

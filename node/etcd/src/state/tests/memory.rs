@@ -7,7 +7,7 @@ use crate::limits::WATCH_HISTORY_BYTES;
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
-use crate::watch::{History as _, ItemKind, WatchHub, WatchStream};
+use crate::watch::{ItemKind, WatchHub, WatchStream};
 
 /// The keys `a0`, `a1` and so on, with 1 MiB each. Responses may take 80 MiB, and count values twice.
 fn filled(keys: usize) -> Machine {
@@ -89,7 +89,7 @@ fn received(m: &Machine, stream: &WatchStream) -> Vec<(i64, Result<usize, i64>)>
         plan.limit_memory(Allowance::up_to(view.memory().half_response_max()));
         stream.complete_read(
             &plan,
-            view.read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES),
+            view.read_history(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES),
         );
         while let Some(item) = stream.take() {
             match item.kind {

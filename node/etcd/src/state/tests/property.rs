@@ -5,7 +5,7 @@ use proptest::sample::select;
 
 use super::model::Model;
 use super::*;
-use crate::watch::{History, Interest};
+use crate::watch::Interest;
 
 const KEYS: [&str; 5] = ["a", "b", "ba", "c", "d"];
 const ENDS: [&str; 6] = ["", "", "\0", "b", "c", "z"];
@@ -177,7 +177,7 @@ fn check_history(m: &Machine, model: &Model) {
     let revisions = m
         .state
         .view()
-        .read(from, i64::MAX, &all, usize::MAX)
+        .read_history(from, i64::MAX, &all, usize::MAX)
         .unwrap()
         .revisions;
     let revisions: Vec<i64> = revisions.iter().map(|events| events.revision).collect();
@@ -186,7 +186,7 @@ fn check_history(m: &Machine, model: &Model) {
         let chunk = m
             .state
             .view()
-            .read(revision, revision, &all, usize::MAX)
+            .read_history(revision, revision, &all, usize::MAX)
             .unwrap();
         let mut map = model.map(revision - 1).clone();
         for event in &chunk.revisions[0].events {

@@ -11,7 +11,7 @@ use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::state::index::work::steps_of;
-use crate::watch::{History, Interest, ItemKind, WatchHub};
+use crate::watch::{Interest, ItemKind, WatchHub};
 
 fn key(number: usize) -> String {
     format!("k{number:07}")
@@ -73,7 +73,11 @@ fn replaying_a_recreated_key_takes_nearly_linear_work() {
         }
         let all = |_: &Bytes| Interest::WithPrevious;
         steps_of(|| {
-            let read = m.state.view().read(2, i64::MAX, &all, usize::MAX).unwrap();
+            let read = m
+                .state
+                .view()
+                .read_history(2, i64::MAX, &all, usize::MAX)
+                .unwrap();
             let events = read.revisions.iter().flat_map(|revision| &revision.events);
             let with_previous = events.filter(|event| event.prev_kv.is_some());
             assert_eq!(with_previous.count(), generations);
@@ -103,7 +107,7 @@ fn history_read_for_many_watchers_queues_a_bounded_number_of_events() {
     let mut next = vec![2; WATCHERS];
     while let Some(plan) = stream.plan() {
         let view = m.state.view();
-        let read = view.read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
+        let read = view.read_history(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
         stream.complete_read(&plan, read);
         while let Some(item) = stream.take() {
             let ItemKind::Events(_, events) = item.kind else {

@@ -46,7 +46,7 @@ pub struct MemoryHistory {
 }
 
 impl MemoryHistory {
-    /// Like [`crate::watch::History::read`], with the limit counted in events.
+    /// Like [`crate::state::ReadView::read_history`], with the limit counted in events.
     pub fn read(
         &self,
         from: i64,
