@@ -390,7 +390,7 @@ fn revoke(mut txn: WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<Lea
     let same_epoch = request.epoch == 0 || request.epoch == epoch.0;
     let matches_grant = |index| index == request.granted_index && same_epoch;
     let lease = txn.core.leases.get(request.id);
-    let lease = lease.filter(|lease| !request.expired || matches_grant(lease.granted_index));
+    let lease = lease.filter(|lease| !request.expired || matches_grant(lease.grant.index));
     let Some(lease) = lease else {
         let revision = txn.base();
         let no_op = LeaseRevokeResponse {

@@ -10,10 +10,8 @@ use crate::limits::{LEASE_CHANGES_KEPT, MEMORY_LEASE_BYTES, MEMORY_LEASED_KEY_BY
 /// A lease in the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
-    /// The granted TTL in seconds.
-    pub ttl_s: i64,
-    /// Index of the entry that granted it. Distinguishes leases that reuse an ID.
-    pub granted_index: u64,
+    /// Its TTL, and the entry that granted it.
+    pub grant: Grant,
     /// The attached keys.
     pub keys: BTreeSet<Bytes>,
 }
@@ -23,19 +21,8 @@ pub struct LeaseInfo {
 pub struct Grant {
     /// The granted TTL in seconds.
     pub ttl_s: i64,
-    /// Index of the entry that granted it.
+    /// Index of the entry that granted it. Distinguishes leases that reuse an ID.
     pub index: u64,
-}
-
-impl LeaseInfo {
-    /// The lease without its keys.
-    #[must_use]
-    pub const fn grant(&self) -> Grant {
-        Grant {
-            ttl_s: self.ttl_s,
-            index: self.granted_index,
-        }
-    }
 }
 
 /// The lease changes that the lessor has not seen yet.
@@ -117,10 +104,10 @@ impl Leases {
         let changed = match behind {
             Some(behind) if behind <= self.changed.len() => {
                 let new = self.changed.iter().skip(self.changed.len() - behind);
-                let now = |id: &i64| (*id, self.by_id.get(id).map(LeaseInfo::grant));
+                let now = |id: &i64| (*id, self.by_id.get(id).map(|lease| lease.grant));
                 Changed::Incremental(new.map(now).collect())
             }
-            _ => Changed::All(self.iter().map(|(id, lease)| (id, lease.grant())).collect()),
+            _ => Changed::All(self.iter().map(|(id, lease)| (id, lease.grant)).collect()),
         };
         LeaseChanges {
             seen: self.changes,
@@ -129,17 +116,11 @@ impl Leases {
     }
 
     /// Creates a lease, or replaces its grant and keeps its keys.
-    pub fn grant(&mut self, id: i64, ttl_s: i64, granted_index: u64) {
+    pub fn grant(&mut self, id: i64, ttl_s: i64, index: u64) {
         self.record_change(id);
-        let keys = self.by_id.remove(&id).map(|lease| lease.keys);
-        self.by_id.insert(
-            id,
-            LeaseInfo {
-                ttl_s,
-                granted_index,
-                keys: keys.unwrap_or_default(),
-            },
-        );
+        let grant = Grant { ttl_s, index };
+        let keys = self.by_id.remove(&id).map_or_default(|lease| lease.keys);
+        self.by_id.insert(id, LeaseInfo { grant, keys });
     }
 
     /// Removes the lease. Its keys must already be deleted.

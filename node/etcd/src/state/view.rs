@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use super::core::{Core, Shared, decode, fetch_from, missing};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
-use super::leases::{Grant, LeaseChanges, LeaseInfo};
+use super::leases::{Grant, LeaseChanges};
 use super::ledger::{Ledger, counting, record_cost};
 use super::read_ahead::ReadAhead;
 use super::{range, records};
@@ -150,7 +150,7 @@ impl ReadView {
 
     /// Returns the lease `id` with its keys.
     #[cfg(test)]
-    pub(crate) fn lease(&self, id: i64) -> Option<LeaseInfo> {
+    pub(crate) fn lease(&self, id: i64) -> Option<super::LeaseInfo> {
         self.shared.core.read().leases.get(id).cloned()
     }
 
@@ -195,7 +195,12 @@ impl ReadView {
     /// Returns the lease `id` without its keys.
     #[must_use]
     pub fn grant(&self, id: i64) -> Option<Grant> {
-        self.shared.core.read().leases.get(id).map(LeaseInfo::grant)
+        self.shared
+            .core
+            .read()
+            .leases
+            .get(id)
+            .map(|lease| lease.grant)
     }
 
     /// Returns all leases without their keys, in no particular order.
@@ -204,7 +209,7 @@ impl ReadView {
         let core = self.shared.core.read();
         core.leases
             .iter()
-            .map(|(id, lease)| (id, lease.grant()))
+            .map(|(id, lease)| (id, lease.grant))
             .collect()
     }
 

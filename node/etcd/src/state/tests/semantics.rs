@@ -126,7 +126,7 @@ fn revoking_a_lease_deletes_its_keys_in_one_revision() {
 fn expiry_does_not_revoke_a_newer_lease_with_the_same_id() {
     let mut m = Machine::new();
     m.grant(7).unwrap();
-    let first = m.state.view().lease(7).unwrap().granted_index;
+    let first = m.state.view().lease(7).unwrap().grant.index;
     m.revoke(7).unwrap();
     m.grant(7).unwrap();
     m.run(command::expire_lease(7, first, Epoch(1)));
@@ -135,7 +135,7 @@ fn expiry_does_not_revoke_a_newer_lease_with_the_same_id() {
         .view()
         .lease(7)
         .expect("the new lease is not affected");
-    m.run(command::expire_lease(7, again.granted_index, Epoch(1)));
+    m.run(command::expire_lease(7, again.grant.index, Epoch(1)));
     assert_eq!(m.state.view().lease(7), None);
 }
 
