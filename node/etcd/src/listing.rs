@@ -14,7 +14,6 @@
 
 mod grpc;
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -32,7 +31,7 @@ use crate::blocking::run_blocking;
 use crate::call::{Call, Frames, Pieces, Reload};
 use crate::error::EtcdError;
 use crate::limits::{LISTING_BATCHES_PER_TURN, LISTING_WINDOW_BYTES};
-use crate::state::{Cursor, Listing};
+use crate::state::{Cursor, Listing, continue_if};
 
 pub(crate) use grpc::{range_response, stream_response, txn_response};
 
@@ -188,11 +187,7 @@ impl ListingBody {
             self.listing.read_batch(cursor, |record| {
                 self.encoding.write_record(record, is_first, &mut window)?;
                 is_first = false;
-                Ok(if window.len() < LISTING_WINDOW_BYTES {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                })
+                Ok(continue_if(window.len() < LISTING_WINDOW_BYTES))
             })?;
             if self.is_finished(cursor) {
                 window.extend_from_slice(self.encoding.joint(cursor.section));

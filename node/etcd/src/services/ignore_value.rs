@@ -6,18 +6,15 @@
 
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::request_op::Request;
-use crate::pb::etcdserverpb::{PutRequest, RangeRequest, TxnRequest};
-use crate::state::ReadView;
+use crate::pb::etcdserverpb::{PutRequest, TxnRequest};
+use crate::state::{ReadView, replaced_range};
 
 /// Pads a validated put with the key's current value. Returns the bytes added.
 pub(super) fn pad_put(view: &ReadView, put: &mut PutRequest) -> Result<usize, EtcdError> {
     if !put.ignore_value {
         return Ok(0);
     }
-    let get = RangeRequest {
-        key: put.key.clone(),
-        ..RangeRequest::default()
-    };
+    let get = replaced_range(put);
     put.value = view.range(&get)?.kvs.pop().unwrap_or_default().value;
     if put.value.is_empty() {
         // An empty value would mean an unpadded entry, whose size is not checked when applied.

@@ -344,7 +344,7 @@ impl KeyIndex {
     }
 }
 
-const fn continue_if(condition: bool) -> ControlFlow<()> {
+pub(crate) const fn continue_if(condition: bool) -> ControlFlow<()> {
     if condition {
         ControlFlow::Continue(())
     } else {

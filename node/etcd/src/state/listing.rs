@@ -15,7 +15,7 @@ use prost::Message as _;
 use prost::encoding::encoded_len_varint;
 
 use super::core::{Core, decode, missing};
-use super::index::{KeyRange, Located};
+use super::index::{KeyRange, Located, continue_if};
 use super::pins::PinId;
 use super::read_ahead::ReadAhead;
 use super::view::ReadView;
@@ -136,11 +136,7 @@ impl ReadView {
             let _ = core.index.visit(range, core.readable, |_, located| {
                 first.get_or_insert(located.modified);
                 keys += 1;
-                if keys < keys_max {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(keys < keys_max)
             });
         }
         // The read itself reports any error.

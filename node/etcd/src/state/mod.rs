@@ -71,6 +71,7 @@ use crate::pb::mirrorpb::Mirroring;
 pub(crate) use etcd_file::{Export, STORAGE_VERSION};
 pub use etcd_file::{Import, ImportError, ImportSummary, write_snapshot};
 pub use events::EventSink;
+pub(crate) use index::continue_if;
 pub(crate) use leases::{Changed, LeaseChanges};
 pub use leases::{Grant, LeaseInfo};
 pub(crate) use ledger::{Stored, ledger_bytes};

@@ -13,7 +13,7 @@ use crate::error::EtcdError;
 use crate::limits::MEMORY_RESPONSE_KEY_BYTES;
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
-use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::mvccpb::KeyValue;
 
 /// A version to return.
@@ -223,12 +223,8 @@ impl Plan {
                 kv.value = Bytes::new();
             }
         }
-        let header = Some(ResponseHeader {
-            revision: self.newest,
-            ..ResponseHeader::default()
-        });
         Ok(Some(RangeResponse {
-            header,
+            header: super::txn::header(self.newest),
             kvs,
             more,
             count: self.count,

@@ -1,10 +1,8 @@
 //! Measures the disk space that a command's deletions take. Each deleted key takes a record, and once
 //! the command is in the log, every linearizable read waits until it is applied.
 
-use std::ops::ControlFlow;
-
 use super::ReadView;
-use super::index::KeyRange;
+use super::index::{KeyRange, continue_if};
 use crate::command::Command;
 use crate::limits::{DELETION_MIN_FREE_BYTES, TOMBSTONE_BYTES};
 use crate::pb::etcdserverpb::request_op::Request;
@@ -48,11 +46,7 @@ impl ReadView {
         if core.footprint().total() >= room_bytes {
             let mut add = |key: &[u8]| {
                 bytes += TOMBSTONE_BYTES + key.len() as u64;
-                if bytes < room_bytes {
-                    ControlFlow::Continue(())
-                } else {
-                    ControlFlow::Break(())
-                }
+                continue_if(bytes < room_bytes)
             };
             let _ = match lease.and_then(|id| core.leases.get(id)) {
                 Some(lease) => lease.keys.iter().try_for_each(|key| add(key)),

@@ -4,9 +4,11 @@
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use standby_interface::Limit;
 
 use super::index::{KeyRange, Located};
+use super::range::key_only;
 use super::write::WriteTxn;
 use crate::error::EtcdError;
 use crate::limits::IGNORE_VALUE_SLACK_BYTES;
@@ -100,12 +102,7 @@ fn compare_holds(before: &impl CompareSource, compare: &Compare) -> Result<bool,
         let kv = if needs_record {
             before.record(located)?
         } else {
-            KeyValue {
-                create_revision: located.created,
-                mod_revision: located.modified.main,
-                version: located.version,
-                ..KeyValue::default()
-            }
+            key_only(Bytes::new(), located, 0)
         };
         if !compare_one(compare, &kv) {
             return Ok(false);
