@@ -34,6 +34,7 @@ use crate::services::guard::Guard;
 
 use documents::Documents;
 use reply::Reply;
+pub(crate) use routes::without_version;
 use routes::{Route, Routes};
 
 /// A header with this prefix is passed on as gRPC metadata, without the prefix.
@@ -59,12 +60,7 @@ impl Gateway {
     }
 
     pub(crate) fn serves(path: &str) -> bool {
-        routes::without_version(path).is_some()
-    }
-
-    /// What follows the version in one of its paths, such as `kv/put`.
-    pub(crate) fn route_of(path: &str) -> Option<&str> {
-        routes::without_version(path)
+        without_version(path).is_some()
     }
 
     /// Answers a request whose path it [`serves`](Self::serves) by calling `services`.

@@ -147,8 +147,8 @@ impl Routes {
     }
 }
 
-/// The rest of a path that belongs to the gateway.
-pub(super) fn without_version(path: &str) -> Option<&str> {
+/// What follows the version in one of the gateway's paths, such as `kv/put`.
+pub(crate) fn without_version(path: &str) -> Option<&str> {
     path.strip_prefix("/v3/")
         .or_else(|| path.strip_prefix("/v3beta/"))
 }

@@ -40,7 +40,7 @@ use super::preface::PrefaceTimeout;
 use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
-use crate::gateway::Gateway;
+use crate::gateway;
 use crate::limits::{
     ACCEPT_RETRY_MS, CLOSE_GRACE_MS, FRAME_BYTES, H2_CONNECTION_WINDOW_BYTES, H2_HEADERS_BYTES_MAX,
     H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX,
@@ -388,7 +388,7 @@ fn respond<S: Handler>(
 }
 
 fn call_kind(path: &str) -> CallKind {
-    match Gateway::route_of(path).unwrap_or(path) {
+    match gateway::without_version(path).unwrap_or(path) {
         "/etcdserverpb.Watch/Watch" | "watch" => CallKind::WatchStream,
         "/etcdserverpb.Lease/LeaseKeepAlive"
         | "lease/keepalive"

@@ -108,11 +108,6 @@ impl Shared {
         self.is_mirroring
             .store(core.mirroring.is_some(), Ordering::Release);
     }
-
-    /// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.
-    pub fn stored(&self, rev: Rev) -> Result<Option<KeyValue>, EtcdError> {
-        fetch(&*self.engine, rev)
-    }
 }
 
 /// Reads the record of `rev` from the engine. Returns `None` if a compaction deleted it.

@@ -187,7 +187,8 @@ impl EtcdState {
     /// Returns a read handle.
     #[must_use]
     pub fn view(&self) -> ReadView {
-        ReadView::new(Arc::clone(&self.shared))
+        let shared = Arc::clone(&self.shared);
+        ReadView { shared }
     }
 
     /// The disk space that the state has and can get.

@@ -18,7 +18,7 @@ use standby_interface::Limit;
 use standby_store::engine::Reclaimed;
 use tokio::sync::oneshot;
 
-use super::core::{Core, Shared, decode, fetch_from, missing};
+use super::core::{Core, Shared, decode, fetch, fetch_from, missing};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges};
@@ -49,10 +49,6 @@ pub struct ReadView {
 }
 
 impl ReadView {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
-    }
-
     /// The engine's files, for a scrub.
     pub(crate) fn files(&self) -> Option<Box<dyn standby_store::scrub::Scrubbable>> {
         self.shared.engine.files()
@@ -360,7 +356,7 @@ impl ReadView {
         let cache = self.shared.core.read().cache.get(rev);
         match cache {
             Some(record) => decode(rev, record).map(Some),
-            None => self.shared.stored(rev),
+            None => fetch(&*self.shared.engine, rev),
         }
     }
 
