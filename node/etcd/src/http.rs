@@ -146,18 +146,11 @@ impl HttpApi {
 
     /// Runs all `checks` if `rest` is empty, or else the one that it names.
     async fn checks(&self, checks: &[Check], rest: &str, query: Query<'_>) -> Response<Body> {
-        let chosen: Vec<Check> = match rest.strip_prefix('/') {
-            None => checks
-                .iter()
-                .copied()
-                .filter(|check| !query.has("exclude", check.name()))
-                .collect(),
-            Some(name) => checks
-                .iter()
-                .copied()
-                .filter(|check| check.name() == name)
-                .collect(),
+        let is_chosen = |check: &Check| match rest.strip_prefix('/') {
+            None => !query.has("exclude", check.name()),
+            Some(name) => check.name() == name,
         };
+        let chosen: Vec<Check> = checks.iter().copied().filter(is_chosen).collect();
         if chosen.is_empty() && !rest.is_empty() {
             return not_found();
         }
