@@ -48,14 +48,6 @@ pub struct AuthService<R> {
     node: Node<R>,
 }
 
-impl<R> Clone for AuthService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-        }
-    }
-}
-
 /// Whether `change` makes the users and roles larger. An ordinary change of a password does not.
 fn takes_memory(change: &Change) -> bool {
     match change {

@@ -35,14 +35,6 @@ pub struct KvService<R> {
     node: Node<R>,
 }
 
-impl<R> Clone for KvService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-        }
-    }
-}
-
 impl<R: Replication<Outcome>> KvService<R> {
     /// Creates the service for `node`.
     pub fn new(node: Node<R>) -> Self {
