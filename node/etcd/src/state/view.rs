@@ -191,12 +191,7 @@ impl ReadView {
     /// Returns the lease `id` without its keys.
     #[must_use]
     pub fn grant(&self, id: i64) -> Option<Grant> {
-        self.shared
-            .core
-            .read()
-            .leases
-            .get(id)
-            .map(|lease| lease.grant)
+        Some(self.shared.core.read().leases.get(id)?.grant)
     }
 
     /// Returns all leases without their keys, in no particular order.

@@ -62,19 +62,16 @@ async fn read(
     mut plan: ReadPlan,
     limit_bytes: usize,
 ) -> Result<(), EtcdError> {
+    let view = &parts.view;
     let mut needed = 2 * WATCH_HISTORY_FIRST_BYTES as u64;
     loop {
         let (_turn, memory) = client.turn(needed).await;
         // Extend the read to the current revision, or a stream that waited long would still be
         // behind afterwards.
         plan.to = parts.hub.revision();
-        let max_bytes = parts.view.memory().half_response_max();
+        let max_bytes = view.memory().half_response_max();
         plan.limit_memory(Allowance::up_to(max_bytes).within(memory, 0));
-        let read = run_blocking(|| {
-            parts
-                .view
-                .read_history(plan.from, plan.to, &plan, limit_bytes)
-        });
+        let read = run_blocking(|| view.read_history(plan.from, plan.to, &plan, limit_bytes));
         match read {
             Err(HistoryError::Storage(reason)) => return Err(EtcdError::Storage(reason)),
             Err(ref error @ HistoryError::TooLarge { .. }) => {
