@@ -40,7 +40,7 @@ use super::preface::PrefaceTimeout;
 use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
 use crate::call::{self, Call, CallKind, Outbound};
 use crate::error::EtcdError;
-use crate::gateway::Gateway;
+use crate::gateway;
 use crate::limits::{
     ACCEPT_RETRY_MS, CLOSE_GRACE_MS, FRAME_BYTES, H2_CONNECTION_WINDOW_BYTES, H2_HEADERS_BYTES_MAX,
     H2_KEEPALIVE_INTERVAL_MS, H2_KEEPALIVE_TIMEOUT_MS, H2_RESETS_PENDING_MAX,
@@ -319,7 +319,7 @@ impl<S: Handler> Connection<S> {
         let (reader, writer) = tokio::io::split(io);
         let reader = LenientAuthority::new(PrefaceTimeout::new(reader));
         let writer = Coalescing::new(writer, self.server.memory.clone());
-        let io = DelayedPingAcks::new(tokio::io::join(reader, writer));
+        let io = tokio::io::join(reader, DelayedPingAcks::new(writer));
         let builder = http_settings(self.server.streams_max);
         let connection = builder.serve_connection(TokioIo::new(io), handler);
         tokio::pin!(connection);
@@ -388,7 +388,7 @@ fn respond<S: Handler>(
 }
 
 fn call_kind(path: &str) -> CallKind {
-    match Gateway::route_of(path).unwrap_or(path) {
+    match gateway::without_version(path).unwrap_or(path) {
         "/etcdserverpb.Watch/Watch" | "watch" => CallKind::WatchStream,
         "/etcdserverpb.Lease/LeaseKeepAlive"
         | "lease/keepalive"

@@ -1,6 +1,4 @@
-//! The Watch service, without the node's type, which the dispatcher need not know.
-
-use std::sync::Arc;
+//! Decodes the requests of the Watch service, which encodes its own responses.
 
 use http::{HeaderValue, Request, Response, header};
 use standby_interface::Replication;
@@ -8,30 +6,13 @@ use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
 
-use super::boxed::BoxedHandler;
 use crate::codec::SmallBuffers;
 use crate::pb::etcdserverpb::WatchRequest;
-use crate::services::watch_gate::WatchGate;
+use crate::services::watch::WatchService;
 use crate::state::Outcome;
 
-/// etcdserverpb.Watch
-#[derive(Clone)]
-pub struct WatchHandler(pub(super) BoxedHandler);
-
-impl WatchHandler {
-    pub(super) fn new<R: Replication<Outcome>>(gate: WatchGate<R>) -> Self {
-        let gate = Arc::new(gate);
-        Self(Arc::new(move |request| {
-            let gate = Arc::clone(&gate);
-            Box::pin(
-                async move { Ok(open(&gate, request).await.unwrap_or_else(Status::into_http)) },
-            )
-        }))
-    }
-}
-
-async fn open<R: Replication<Outcome>>(
-    gate: &WatchGate<R>,
+pub(super) async fn open<R: Replication<Outcome>>(
+    service: &WatchService<R>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     if request.uri().path() != "/etcdserverpb.Watch/Watch" {
@@ -39,7 +20,8 @@ async fn open<R: Replication<Outcome>>(
     }
     let decoder = SmallBuffers::<(), WatchRequest>::default().decoder();
     let request = request.map(|body| Streaming::new_request(decoder, body, None, None));
-    let mut response = Response::new(gate.watch(tonic::Request::from_http(request)).await?);
+    let body = service.watch(tonic::Request::from_http(request)).await?;
+    let mut response = Response::new(body);
     let grpc = HeaderValue::from_static("application/grpc");
     response.headers_mut().insert(header::CONTENT_TYPE, grpc);
     Ok(response)

@@ -18,10 +18,10 @@ use standby_interface::Limit;
 use standby_store::engine::Reclaimed;
 use tokio::sync::oneshot;
 
-use super::core::{Core, Shared, decode, fetch_from, missing};
+use super::core::{Core, Shared, decode, fetch, fetch_from, missing};
 use super::image::Image;
 use super::index::{KeyRange, Rev};
-use super::leases::{Grant, LeaseChanges, LeaseInfo};
+use super::leases::{Grant, LeaseChanges};
 use super::ledger::{Ledger, counting, record_cost};
 use super::read_ahead::ReadAhead;
 use super::{range, records};
@@ -35,7 +35,7 @@ use crate::pb::etcdserverpb::{AlarmMember, PutRequest, RangeRequest, RangeRespon
 use crate::pb::mirrorpb::Mirroring;
 use crate::pb::mvccpb::{Event, KeyValue};
 use crate::watch::{
-    History, HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
+    HistoryChunk, HistoryError, Interest, KeyFilter, RevisionEvents, size_of_event,
 };
 
 /// A value does not grow by returning to the size of one of this many versions. That of a leader's
@@ -49,10 +49,6 @@ pub struct ReadView {
 }
 
 impl ReadView {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared }
-    }
-
     /// The engine's files, for a scrub.
     pub(crate) fn files(&self) -> Option<Box<dyn standby_store::scrub::Scrubbable>> {
         self.shared.engine.files()
@@ -150,7 +146,7 @@ impl ReadView {
 
     /// Returns the lease `id` with its keys.
     #[cfg(test)]
-    pub(crate) fn lease(&self, id: i64) -> Option<LeaseInfo> {
+    pub(crate) fn lease(&self, id: i64) -> Option<super::LeaseInfo> {
         self.shared.core.read().leases.get(id).cloned()
     }
 
@@ -195,7 +191,7 @@ impl ReadView {
     /// Returns the lease `id` without its keys.
     #[must_use]
     pub fn grant(&self, id: i64) -> Option<Grant> {
-        self.shared.core.read().leases.get(id).map(LeaseInfo::grant)
+        Some(self.shared.core.read().leases.get(id)?.grant)
     }
 
     /// Returns all leases without their keys, in no particular order.
@@ -204,7 +200,7 @@ impl ReadView {
         let core = self.shared.core.read();
         core.leases
             .iter()
-            .map(|(id, lease)| (id, lease.grant()))
+            .map(|(id, lease)| (id, lease.grant))
             .collect()
     }
 
@@ -355,7 +351,7 @@ impl ReadView {
         let cache = self.shared.core.read().cache.get(rev);
         match cache {
             Some(record) => decode(rev, record).map(Some),
-            None => self.shared.stored(rev),
+            None => fetch(&*self.shared.engine, rev),
         }
     }
 
@@ -475,8 +471,11 @@ fn push_event(revisions: &mut Vec<RevisionEvents>, rev: Rev, event: Event) {
     }
 }
 
-impl History for ReadView {
-    fn read(
+impl ReadView {
+    /// Returns the events of revisions `from..=to` that match `filter`. Stops at a revision
+    /// boundary after about `limit_bytes`. A concurrent compaction either fails the read or does not
+    /// affect it.
+    pub fn read_history(
         &self,
         from: i64,
         to: i64,

@@ -4,10 +4,11 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use standby_etcd::auth::AuthOptions;
-use standby_etcd::server::{Endpoint, EndpointTls, EtcdServer, ServerOptions};
+use standby_etcd::server::{Endpoint, EndpointTls, EtcdServer, ServerOptions, Traffic};
 use standby_etcd::services::node::{MonotonicClock, Node, NodeParts, RequestLimits};
 use standby_etcd::state::{EtcdState, Outcome};
 use standby_etcd::watch::WatchHub;
+use standby_interface::Listener;
 use standby_store::engine::MemoryEngine;
 use tokio::net::TcpListener;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -74,7 +75,7 @@ impl LocalServer {
         };
         let mut auth = AuthOptions::default();
         auth.bcrypt_cost = Some(4);
-        let node = Node::with_auth(parts, limits, &auth);
+        let node = Node::new(parts, limits, &auth);
         let server = EtcdServer::new(node, hub, options);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
@@ -87,11 +88,12 @@ impl LocalServer {
         let until = shutdown.clone();
         let endpoint = Endpoint {
             tls,
-            ..Endpoint::plaintext(listener)
+            listener: Listener::Tcp(listener),
+            traffic: Traffic::All,
         };
         tokio::spawn(async move {
             serving
-                .serve(vec![endpoint], until)
+                .serve(vec![endpoint], None, until)
                 .await
                 .expect("metrics are registered once");
         });

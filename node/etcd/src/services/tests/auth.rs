@@ -6,8 +6,8 @@ use futures::FutureExt as _;
 use tonic::metadata::MetadataValue;
 
 use super::*;
+use crate::auth::ROOT;
 use crate::auth::tests::{machine, revoke_role, run_as};
-use crate::auth::{AuthOptions, ROOT};
 use crate::command;
 use crate::error::AuthError;
 use crate::health::{Check, HealthChecks, HealthSource};
@@ -17,7 +17,6 @@ use crate::pb::etcdserverpb::{
     AuthenticateRequest,
 };
 use crate::services::auth::AuthService;
-use crate::services::node::RequestLimits;
 
 impl Fixture {
     /// A node with `--root-password-file`.
@@ -32,7 +31,7 @@ impl Fixture {
             quota_backend_bytes: None,
             clock: Arc::<ManualClock>::clone(&fixture.clock),
         };
-        fixture.node = Node::with_auth(parts, RequestLimits::default(), &options);
+        fixture.node = Node::new(parts, RequestLimits::default(), &options);
         fixture
     }
 
@@ -122,7 +121,7 @@ async fn a_root_password_file_closes_the_node_until_auth_is_on() {
     let not_ready = error(AuthError::NotReady);
     assert_eq!(rejection(f.put(put("k", "v")).await), not_ready);
     assert_eq!(rejection(f.log_in("first").await), not_ready);
-    let checks = HealthChecks::new(f.kv(), f.replication.role(), Arc::new(Vec::new));
+    let checks = HealthChecks::new(f.node.clone(), f.replication.role());
     checks.check(Check::LinearizableRead).await.unwrap();
 
     f.node.maintain_auth(&mut None).await.unwrap();
