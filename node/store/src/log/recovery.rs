@@ -25,7 +25,7 @@ use super::clock::{ClockEntry, RecentClocks};
 use super::error::{Damage, LogError};
 use super::frame::{
     FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, FrameContext, FrameError, check_frame, frame_bytes,
-    peek_segment,
+    peek_segment, u32_at,
 };
 use super::reader::record_epoch;
 use super::recovered::{Recovered, TornTail};
@@ -86,9 +86,19 @@ impl Scanned {
     pub(super) fn expecting_segments(mut self) -> Self {
         if self.segments.is_empty() && self.damaged.is_none() {
             let reason = "every file of the log is missing or has lost its header";
-            self.damaged = Some(damage((0, 0), self.last, reason));
+            self.record_damage((0, 0), reason);
         }
         self
+    }
+
+    /// Records damage at an offset in a segment, after the entries that were read so far.
+    fn record_damage(&mut self, (segment, offset): (u64, u32), reason: &'static str) {
+        self.damaged = Some(Damage {
+            segment,
+            offset: u64::from(offset),
+            after: self.last,
+            reason,
+        });
     }
 
     /// The offset up to which the sync mark says that `segment` is durable.
@@ -116,6 +126,15 @@ struct Candidate {
     header: Option<Header>,
 }
 
+impl Candidate {
+    fn loose(&self) -> LooseFile {
+        LooseFile {
+            id: self.id,
+            file: Arc::clone(&self.file),
+        }
+    }
+}
+
 /// Scans the directory and verifies every live frame.
 pub(super) fn recover(disk: &dyn Disk) -> Result<Scanned, LogError> {
     let mut found = Scanned::empty();
@@ -129,7 +148,7 @@ pub(super) fn recover(disk: &dyn Disk) -> Result<Scanned, LogError> {
         && found.damaged.is_none()
     {
         let reason = "the file is missing or has lost its header";
-        found.damaged = Some(damage((mark.segment, 0), found.last, reason));
+        found.record_damage((mark.segment, 0), reason);
     }
     Ok(found)
 }
@@ -144,19 +163,19 @@ fn list(disk: &dyn Disk, found: &mut Scanned) -> Result<Vec<Candidate>, LogError
         .list()
         .map_err(LogError::io("list the log's directory"))?
     {
-        let Some(kind) = parse_name(&name) else {
+        let Some((id, kind)) = parse_name(&name) else {
             continue;
         };
-        let (FileKind::Segment(id) | FileKind::Spare(id)) = kind;
+
         found.next_id = found.next_id.max(id.saturating_add(1));
         match kind {
-            FileKind::Spare(_) => {
+            FileKind::Spare => {
                 let file = disk
                     .open(&spare_name(id))
                     .map_err(LogError::io("open a spare file"))?;
                 found.spares.push(LooseFile { id, file });
             }
-            FileKind::Segment(_) => candidates.push(open_candidate(disk, id)?),
+            FileKind::Segment => candidates.push(open_candidate(disk, id)?),
         }
     }
     candidates.sort_by_key(|candidate| candidate.id);
@@ -208,10 +227,7 @@ fn discard_uninitialized(
     if peek_segment(&header_bytes[..count]) == Some(newest.id) {
         candidates.push(newest);
     } else {
-        found.dead.push(LooseFile {
-            id: newest.id,
-            file: newest.file,
-        });
+        found.dead.push(newest.loose());
     }
     Ok(())
 }
@@ -227,22 +243,15 @@ fn discard_superseded(
     let mut limit: Option<Index> = None;
     let mut reset = false;
     for candidate in candidates.into_iter().rev() {
-        let dead = reset
-            || match (candidate.header, limit) {
-                (Some(header), Some(limit)) => header.base.index >= limit,
-                _ => false,
-            };
+        let base = candidate.header.map(|header| header.base.index);
+        let dead = reset || base.zip(limit).is_some_and(|(base, limit)| base >= limit);
         reset |= candidate
             .header
             .is_some_and(|header| header.start_kind == StartKind::Reset);
         if dead {
-            found.dead.push(LooseFile {
-                id: candidate.id,
-                file: candidate.file,
-            });
+            found.dead.push(candidate.loose());
             continue;
         }
-        let base = candidate.header.map(|header| header.base.index);
         live.push((candidate, limit));
         limit = base.or(limit);
     }
@@ -253,25 +262,16 @@ fn discard_superseded(
 fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Result<(), LogError> {
     let newest = live.last().map(|(candidate, _)| candidate.id);
     for (candidate, limit) in live {
-        let loose = LooseFile {
-            id: candidate.id,
-            file: Arc::clone(&candidate.file),
-        };
         if found.damaged.is_some() {
-            found.dead.push(loose);
+            found.dead.push(candidate.loose());
             continue;
         }
         let Some(header) = candidate.header else {
-            found.dead.push(loose);
+            found.dead.push(candidate.loose());
             // A gap in the middle is detected anyway, because the previous segment must reach the
             // next one's base.
             if found.segments.is_empty() || newest == Some(candidate.id) {
-                let at = (candidate.id, 0);
-                found.damaged = Some(damage(
-                    at,
-                    found.last,
-                    "both copies of the header are invalid",
-                ));
+                found.record_damage((candidate.id, 0), "both copies of the header are invalid");
             }
             continue;
         };
@@ -282,12 +282,9 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Res
             found.base = header.base;
             found.last = header.base;
         } else if found.last != header.base {
-            found.damaged = Some(damage(
-                (candidate.id, 0),
-                found.last,
-                "the segment does not continue the previous one",
-            ));
-            found.dead.push(loose);
+            let reason = "the segment does not continue the previous one";
+            found.record_damage((candidate.id, 0), reason);
+            found.dead.push(candidate.loose());
             continue;
         }
         let mut segment = Segment::new(header, clock_before, candidate.file, candidate.size);
@@ -295,15 +292,6 @@ fn read_chain(live: Vec<(Candidate, Option<Index>)>, found: &mut Scanned) -> Res
         found.segments.push(segment);
     }
     Ok(())
-}
-
-fn damage((segment, offset): (u64, u32), after: Position, reason: &'static str) -> Damage {
-    Damage {
-        segment,
-        offset: u64::from(offset),
-        after,
-        reason,
-    }
 }
 
 /// Reads a segment's frames up to the index `limit`, where the next segment continues, or all of
@@ -346,11 +334,7 @@ fn read_segment(
     let end = (segment.header.id, segment.end);
     match limit {
         Some(limit) if found.last.index < limit => {
-            found.damaged = Some(damage(
-                end,
-                found.last,
-                "invalid frame before the start of the next segment",
-            ));
+            found.record_damage(end, "invalid frame before the start of the next segment");
         }
         Some(_) => {}
         None => {
@@ -358,14 +342,9 @@ fn read_segment(
             let marked = found.marked_offset(segment.header.id);
             found.known_durable = known_durable.max(tail.known_durable).max(marked);
             if segment.size < segment.header.size {
-                let reason = "the file is shorter than its header records";
-                found.damaged = Some(damage(end, found.last, reason));
+                found.record_damage(end, "the file is shorter than its header records");
             } else if found.known_durable > segment.end {
-                found.damaged = Some(damage(
-                    end,
-                    found.last,
-                    "invalid frame in data known to be durable",
-                ));
+                found.record_damage(end, "invalid frame in data known to be durable");
             } else if tail.bytes > 0 {
                 found.torn = Some(TornTail {
                     after: found.last,
@@ -493,8 +472,6 @@ impl SegmentScanner {
         if peek_segment(header_bytes) != Some(context.segment) {
             return Ok(0);
         }
-        let payload =
-            u32::from_le_bytes(header_bytes[..4].try_into().expect("slice has four bytes"));
-        Ok((frame_bytes(payload as usize) as u64).min(max))
+        Ok((frame_bytes(u32_at(header_bytes, 0) as usize) as u64).min(max))
     }
 }

@@ -229,20 +229,20 @@ pub(crate) fn spare_name(id: u64) -> String {
 /// The kinds of file in the log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
-    Segment(u64),
-    Spare(u64),
+    Segment,
+    Spare,
 }
 
 /// The inverse of [`segment_name`] and [`spare_name`]. Returns `None` for other files.
-pub(crate) fn parse_name(name: &str) -> Option<FileKind> {
+pub(crate) fn parse_name(name: &str) -> Option<(u64, FileKind)> {
     let (number, suffix) = name.split_once('.')?;
     if number.len() != 16 {
         return None;
     }
     let id = u64::from_str_radix(number, 16).ok()?;
     match suffix {
-        "segment" => Some(FileKind::Segment(id)),
-        "spare" => Some(FileKind::Spare(id)),
+        "segment" => Some((id, FileKind::Segment)),
+        "spare" => Some((id, FileKind::Spare)),
         _ => None,
     }
 }
