@@ -105,6 +105,7 @@ impl Extent {
         let mut offset = self.from;
         let mut chunk = Bytes::new();
         let mut next = Index(0);
+        let corrupt = |index, source| LogError::Corrupt { index, source };
         while offset < self.end {
             let frame = match decode_frame(self.context, &chunk) {
                 Ok(frame) => frame,
@@ -112,20 +113,11 @@ impl Extent {
                 Err(FrameError::Short { needed }) => {
                     chunk = self.fetch(offset, needed.max(READ_CHUNK_BYTES))?;
                     if chunk.len() < needed {
-                        let source = FrameError::Short { needed };
-                        return Err(LogError::Corrupt {
-                            index: from,
-                            source,
-                        });
+                        return Err(corrupt(from, FrameError::Short { needed }));
                     }
                     continue;
                 }
-                Err(source) => {
-                    return Err(LogError::Corrupt {
-                        index: next.max(from),
-                        source,
-                    });
-                }
+                Err(source) => return Err(corrupt(next.max(from), source)),
             };
             let index = frame.entry.position.index;
             if index > self.last {
@@ -146,13 +138,8 @@ impl Extent {
             .first()
             .is_none_or(|entry| entry.position.index != from)
         {
-            let source = FrameError::Short {
-                needed: FRAME_HEADER_BYTES,
-            };
-            return Err(LogError::Corrupt {
-                index: from,
-                source,
-            });
+            let needed = FRAME_HEADER_BYTES;
+            return Err(corrupt(from, FrameError::Short { needed }));
         }
         Ok(taken)
     }
