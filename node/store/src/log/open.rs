@@ -11,6 +11,10 @@ use super::recovery::{self, Scanned};
 use super::writer::LogWriter;
 use crate::disk::{DirectoryDisk, Disk};
 
+pub(super) fn open_directory(dir: &Path) -> Result<DirectoryDisk, LogError> {
+    DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))
+}
+
 /// Entry point for opening a node's write-ahead log.
 #[derive(Debug)]
 pub struct Log;
@@ -27,14 +31,13 @@ impl Log {
         dir: &Path,
         options: LogOptions,
     ) -> Result<(LogWriter, LogReader, Recovered), LogError> {
-        let disk = DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))?;
-        Self::open_on(Arc::new(disk), options)
+        Self::open_on(Arc::new(open_directory(dir)?), options)
     }
 
     /// Does the first half of [`Log::open`], which changes no file. A log that `must_exist` is reported
     /// as damaged instead of new if its segments are missing.
     pub fn examine(dir: &Path, must_exist: bool) -> Result<ExaminedLog, LogError> {
-        let disk = DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))?;
+        let disk = open_directory(dir)?;
         let mut found = recovery::recover(&disk)?;
         if must_exist {
             found = found.expecting_segments();

@@ -219,11 +219,7 @@ impl LogWriter {
     }
 
     fn check_usable(&self) -> Result<(), LogError> {
-        if self.poisoned {
-            Err(LogError::Poisoned)
-        } else {
-            Ok(())
-        }
+        (!self.poisoned).ok_or(LogError::Poisoned)
     }
 
     fn check_undamaged(&self) -> Result<(), LogError> {
@@ -414,10 +410,8 @@ impl LogWriter {
         dead: impl Fn(&Segment) -> bool,
     ) -> Result<(), LogError> {
         let new_last = newest.header.base;
-        let mut guard = self.state.write();
-        let state = &mut *guard;
-        let (removed, kept): (Vec<_>, Vec<_>) =
-            state.segments.drain(..).partition(|segment| dead(segment));
+        let mut state = self.state.write();
+        let (removed, kept): (Vec<_>, Vec<_>) = state.segments.drain(..).partition(dead);
         state.segments = kept.into();
         if state.segments.is_empty() {
             state.base = new_last;
@@ -428,7 +422,7 @@ impl LogWriter {
         state.last = new_last;
         state.epochs.retain(|(_, first)| *first <= new_last.index);
         state.cache.truncate_after(new_last.index);
-        drop(guard);
+        drop(state);
         self.damaged = None;
         let removed = removed.into_iter().map(|segment| LooseFile {
             id: segment.header.id,

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use standby_core::{Entry, Index, Position};
 
 use super::{Candidate, Scanned, SegmentScanner, discard_superseded, discard_uninitialized, list};
-use crate::disk::{DirectoryDisk, Disk};
+use crate::disk::Disk;
 use crate::limits::{SEGMENT_BYTES, SEGMENT_MIN_BYTES};
 use crate::log::error::LogError;
 use crate::log::frame::{FRAME_ALIGN_BYTES, FRAME_HEADER_BYTES, decode_frame, peek_segment};
-use crate::log::open::Log;
+use crate::log::open::{Log, open_directory};
 use crate::log::options::LogOptions;
 use crate::log::segment::{FRAMES_START, read_mark};
 
@@ -41,10 +41,6 @@ impl Salvaged {
 /// Receives each salvaged entry.
 type Keep<'a> = &'a mut dyn FnMut(Entry) -> Result<(), LogError>;
 
-fn open(dir: &Path) -> Result<DirectoryDisk, LogError> {
-    DirectoryDisk::open(dir).map_err(LogError::io("open the log's directory"))
-}
-
 impl Log {
     /// Finds the entries in `dir` that continue a state at `applied`. It stops at the index
     /// `through`. If `copy` names an empty directory, the entries are also written there as a
@@ -55,7 +51,7 @@ impl Log {
         through: Option<Index>,
         copy: Option<&Path>,
     ) -> Result<Salvaged, LogError> {
-        let disk = open(dir)?;
+        let disk = open_directory(dir)?;
         let Some(copy) = copy else {
             return Self::scan(&disk, applied, through, &mut |_| Ok(()));
         };
