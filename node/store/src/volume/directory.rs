@@ -231,7 +231,7 @@ impl Volume {
     }
 
     fn read_view(&self) -> Result<Option<(State, Slots)>, VolumeError> {
-        let found = slots::read(self.dir(), STATE_FILE)?;
+        let found = slots::read(self.dir())?;
         if found.is_none() && self.identity.view_stored {
             let path = self.path.join(STATE_FILE);
             let reason = "the file is missing, although a view was adopted".to_owned();
@@ -255,10 +255,10 @@ impl Volume {
         let state = State::new(stored.clone(), self.level);
         self.slots = Some(match known {
             Some(mut slots) => {
-                slots.store(self.dir(), STATE_FILE, state)?;
+                slots.store(self.dir(), state)?;
                 slots
             }
-            None => Slots::create(self.dir(), STATE_FILE, state)?,
+            None => Slots::create(self.dir(), state)?,
         });
         if !self.identity.view_stored {
             self.replace_identity(Identity {
@@ -276,7 +276,7 @@ impl Volume {
     /// After [`VolumeError::Io`] the process must exit.
     pub fn ensure_view_durable(&mut self) -> Result<(), VolumeError> {
         match self.read_view()? {
-            Some((_, slots)) => slots.rewrite(self.dir(), STATE_FILE),
+            Some((_, slots)) => slots.rewrite(self.dir()),
             None => Ok(()),
         }
     }
@@ -290,7 +290,7 @@ impl Volume {
         let Some(mut slots) = self.slots.take() else {
             return Ok(());
         };
-        slots.mirror(self.dir(), STATE_FILE)?;
+        slots.mirror(self.dir())?;
         self.slots = Some(slots);
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! A small file that is updated atomically in place. It has two fixed-size slots, each with a
+//! The view file, which is updated atomically in place. It has two fixed-size slots, each with a
 //! checksummed value and a sequence number. The higher number is current, and the next write goes
 //! to the other slot.
 //!
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::checksummed::{self, Dir, Record};
 use super::error::VolumeError;
-use super::files::is_volume_removed;
+use super::files::{STATE_FILE, is_volume_removed};
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -59,11 +59,10 @@ fn at(slot: u64) -> u64 {
 
 fn slot_of<T: Record>(
     dir: Dir<'_>,
-    name: &str,
     file: &dyn DiskFile,
     slot: u64,
 ) -> Result<Slot<T>, VolumeError> {
-    let path = dir.path.join(name);
+    let path = dir.path.join(STATE_FILE);
     let mut text = vec![0; SLOT_BYTES];
     let read = file
         .read_at(&mut text, at(slot))
@@ -80,17 +79,16 @@ fn slot_of<T: Record>(
 }
 
 /// Reads the newest value. Returns `None` only if the file does not exist.
-pub(super) fn read<T: Record>(dir: Dir<'_>, name: &str) -> Result<Option<(T, Slots)>, VolumeError> {
-    let path = dir.path.join(name);
-    let file = match dir.disk.open(name) {
-        Ok(file) => file,
+pub(super) fn read<T: Record>(dir: Dir<'_>) -> Result<Option<(T, Slots)>, VolumeError> {
+    let path = dir.path.join(STATE_FILE);
+    let file = match dir.disk.open(STATE_FILE) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(VolumeError::io("open", &path)(error)),
+        opened => opened.map_err(VolumeError::io("open", &path))?,
     };
     let mut found: Option<(T, Slots)> = None;
     let mut damage = None;
     for slot in [0, 1] {
-        match slot_of::<T>(dir, name, file.as_ref(), slot)? {
+        match slot_of::<T>(dir, file.as_ref(), slot)? {
             Slot::Unused => {}
             Slot::Damaged(error) => damage = Some(error),
             Slot::Valid(Numbered { number, stored }, text) => {
@@ -132,14 +130,10 @@ fn encode_slot(number: u64, stored: impl Record) -> Vec<u8> {
 
 impl Slots {
     /// Atomically and durably creates the file with `value`.
-    pub(super) fn create(
-        dir: Dir<'_>,
-        name: &str,
-        value: impl Record,
-    ) -> Result<Self, VolumeError> {
+    pub(super) fn create(dir: Dir<'_>, value: impl Record) -> Result<Self, VolumeError> {
         let text = encode_slot(1, value);
         // Write both slots, so that later writes need no new blocks.
-        checksummed::replace(dir, name, &[&text[..], &text[..]].concat())?;
+        checksummed::replace(dir, STATE_FILE, &[&text[..], &text[..]].concat())?;
         Ok(Self {
             number: 1,
             newest: 0,
@@ -149,16 +143,11 @@ impl Slots {
     }
 
     /// Durably stores a value. A crash leaves either this value or the previous one.
-    pub(super) fn store(
-        &mut self,
-        dir: Dir<'_>,
-        name: &str,
-        value: impl Record,
-    ) -> Result<(), VolumeError> {
+    pub(super) fn store(&mut self, dir: Dir<'_>, value: impl Record) -> Result<(), VolumeError> {
         let number = self.number + 1;
         let slot = 1 - self.newest;
         let text = encode_slot(number, value);
-        overwrite(dir, name, slot, &text)?;
+        overwrite(dir, slot, &text)?;
         *self = Self {
             number,
             newest: slot,
@@ -169,28 +158,31 @@ impl Slots {
     }
 
     /// Rewrites and syncs the newest slot.
-    pub(super) fn rewrite(&self, dir: Dir<'_>, name: &str) -> Result<(), VolumeError> {
-        overwrite(dir, name, self.newest, &self.text)
+    pub(super) fn rewrite(&self, dir: Dir<'_>) -> Result<(), VolumeError> {
+        overwrite(dir, self.newest, &self.text)
     }
 
     /// Durably copies the newest value to the other slot, if it is not there yet.
-    pub(super) fn mirror(&mut self, dir: Dir<'_>, name: &str) -> Result<(), VolumeError> {
+    pub(super) fn mirror(&mut self, dir: Dir<'_>) -> Result<(), VolumeError> {
         if !self.mirrored {
-            overwrite(dir, name, 1 - self.newest, &self.text)?;
+            overwrite(dir, 1 - self.newest, &self.text)?;
             self.mirrored = true;
         }
         Ok(())
     }
 }
 
-fn overwrite(dir: Dir<'_>, name: &str, slot: u64, text: &[u8]) -> Result<(), VolumeError> {
-    let path = dir.path.join(name);
-    let file = match dir.disk.open(name) {
+fn overwrite(dir: Dir<'_>, slot: u64, text: &[u8]) -> Result<(), VolumeError> {
+    let path = dir.path.join(STATE_FILE);
+    let file = match dir.disk.open(STATE_FILE) {
         // `text` is the newest value, so a deleted file can be written again in full. But if the whole
         // volume was wiped, it must stay empty.
         Err(error) if error.kind() == io::ErrorKind::NotFound && !is_volume_removed(dir.path) => {
-            tracing::warn!(name, "a file of the volume was deleted; writing it again");
-            return checksummed::replace(dir, name, &[text, text].concat());
+            tracing::warn!(
+                name = STATE_FILE,
+                "a file of the volume was deleted; writing it again"
+            );
+            return checksummed::replace(dir, STATE_FILE, &[text, text].concat());
         }
         opened => opened.map_err(VolumeError::io("open", &path))?,
     };
