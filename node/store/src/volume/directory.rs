@@ -183,12 +183,8 @@ impl Volume {
     /// volume. Call it when the volume has lost acknowledged entries (V11), before truncating or
     /// resetting the log.
     pub fn renew_identity(&mut self) -> Result<VolumeId, VolumeError> {
-        let volume = identity::random_volume_id();
-        self.replace_identity(Identity {
-            volume: volume.clone(),
-            ..self.identity.clone()
-        })?;
-        Ok(volume)
+        self.replace_identity(self.identity.clone().renewed())?;
+        Ok(self.identity.volume.clone())
     }
 
     /// Returns the last adopted view with its addresses, or `None` if none was ever stored.

@@ -45,7 +45,7 @@ impl Record for Identity {
 
 /// Generates a volume ID of 16 hexadecimal digits. The UUID's halves are mixed so that its fixed
 /// version bits become random too.
-pub(super) fn random_volume_id() -> VolumeId {
+fn random_volume_id() -> VolumeId {
     let (high, low) = Uuid::new_v4().as_u64_pair();
     VolumeId(format!("{:016x}", high ^ low.rotate_left(32)))
 }
@@ -64,6 +64,17 @@ pub(super) fn check_empty(dir: Dir<'_>) -> Result<(), VolumeError> {
 }
 
 impl Identity {
+    /// The identity of a new etcd volume.
+    pub(super) fn new(node_name: &str) -> Self {
+        Self {
+            volume: random_volume_id(),
+            cluster_id: None,
+            node_name: node_name.to_owned(),
+            view_stored: false,
+            interface: None,
+        }
+    }
+
     /// The interface whose data the volume holds.
     #[must_use]
     pub fn interface_name(&self) -> &str {
@@ -110,14 +121,7 @@ impl Identity {
         interface: &str,
     ) -> Result<Self, VolumeError> {
         check_empty(dir)?;
-        let identity = Self {
-            volume: random_volume_id(),
-            cluster_id: None,
-            node_name: node_name.to_owned(),
-            view_stored: false,
-            interface: None,
-        }
-        .with_interface(interface);
+        let identity = Self::new(node_name).with_interface(interface);
         identity.write(dir)?;
         Ok(identity)
     }

@@ -12,7 +12,7 @@ use super::directory::{Volume, lock};
 use super::error::VolumeError;
 use super::feed::FEED_FILE;
 use super::files::{IDENTITY_FILE, STATE_FILE};
-use super::identity::{Identity, random_volume_id};
+use super::identity::Identity;
 use super::restore::RESTORE_FILE;
 use crate::disk::{DirectoryDisk, sync_directory};
 use crate::engine::FjallEngine;
@@ -73,13 +73,7 @@ impl Volume {
             read => read?,
         };
         let is_intact = stored.is_some();
-        let identity = stored.unwrap_or_else(|| Identity {
-            volume: random_volume_id(),
-            cluster_id: None,
-            node_name: String::new(),
-            view_stored: false,
-            interface: None,
-        });
+        let identity = stored.unwrap_or_else(|| Identity::new(""));
         let volume = Self::new(Arc::new(disk), path, identity, Some(lock));
         volume.finish_log_replacement()?;
         Ok((volume, is_intact))
