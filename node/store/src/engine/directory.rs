@@ -13,7 +13,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::error::{EngineError, io_error};
-use crate::disk::sync_directory;
+use crate::disk::{sync_directory, unless_missing};
 
 const MARKER_SUFFIX: &str = ".filling";
 const REMOVED_SUFFIX: &str = ".removed";
@@ -118,10 +118,7 @@ pub(super) fn removal_path(dir: &Path) -> PathBuf {
 
 /// Finishes an interrupted removal of `dir`.
 pub(super) fn finish_removal(dir: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(removal_path(dir)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    unless_missing(fs::remove_dir_all(removal_path(dir)))
 }
 
 /// Finishes the interrupted removals of the directories inside `dir`.

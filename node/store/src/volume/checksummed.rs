@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::error::VolumeError;
-use crate::disk::Disk;
+use crate::disk::{Disk, unless_missing};
 use crate::limits::CHECKSUMMED_FILE_MAX_BYTES;
 
 /// Suffix of the temporary file used for an atomic replacement.
@@ -69,19 +69,11 @@ pub(super) fn write(dir: Dir<'_>, name: &str, value: &impl Record) -> Result<(),
 
 /// Atomically and durably replaces the file's contents.
 pub(super) fn replace(dir: Dir<'_>, name: &str, text: &[u8]) -> Result<(), VolumeError> {
-    let Dir {
-        disk,
-        path: dir_path,
-    } = dir;
+    let disk = dir.disk;
     let temp_name = format!("{name}{TEMP_SUFFIX}");
-    let path = dir_path.join(&temp_name);
+    let path = dir.path.join(&temp_name);
     // A crash may have left a temporary file.
-    match disk.remove(&temp_name) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            return Err(VolumeError::io("remove", &path)(error));
-        }
-        Ok(()) | Err(_) => {}
-    }
+    unless_missing(disk.remove(&temp_name)).map_err(VolumeError::io("remove", &path))?;
     let file = disk
         .create(&temp_name)
         .map_err(VolumeError::io("create", &path))?;
@@ -89,16 +81,15 @@ pub(super) fn replace(dir: Dir<'_>, name: &str, text: &[u8]) -> Result<(), Volum
         .and_then(|()| file.sync())
         .map_err(VolumeError::io("write", &path))?;
     disk.rename(&temp_name, name)
-        .map_err(VolumeError::io("replace", &dir_path.join(name)))?;
-    disk.sync_dir().map_err(VolumeError::io("sync", dir_path))
+        .map_err(VolumeError::io("replace", &dir.path.join(name)))?;
+    disk.sync_dir().map_err(VolumeError::io("sync", dir.path))
 }
 
 /// Reads the file up to the size limit. Returns `None` only if it does not exist.
 fn content(disk: &dyn Disk, name: &str) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(name) {
-        Ok(file) => file,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
+        opened => opened?,
     };
     let bytes = file.size()?.min(CHECKSUMMED_FILE_MAX_BYTES);
     let mut text = vec![0; usize::try_from(bytes).expect("the size limit fits in usize")];

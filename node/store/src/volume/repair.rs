@@ -14,7 +14,7 @@ use super::feed::FEED_FILE;
 use super::files::{IDENTITY_FILE, STATE_FILE};
 use super::identity::Identity;
 use super::restore::RESTORE_FILE;
-use crate::disk::{DirectoryDisk, sync_directory};
+use crate::disk::{DirectoryDisk, sync_directory, unless_missing};
 use crate::engine::FjallEngine;
 
 /// The directory in which a replacement of the log is written.
@@ -215,11 +215,4 @@ fn save((file, range): &FileRange, dir: &Path) -> io::Result<()> {
     let mut copy = fs::File::create(path.with_added_extension(format!("from-{}", range.start)))?;
     io::copy(&mut source.take(range.end - range.start), &mut copy)?;
     copy.sync_all()
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }

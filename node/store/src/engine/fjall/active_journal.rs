@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::batches;
 use super::journals::{self, MARK_FILE};
-use crate::disk::{evict, sync_directory};
+use crate::disk::{evict, sync_directory, unless_missing};
 
 const MARK_VERSION: u32 = 1;
 const MARK_BYTES: usize = 24;
@@ -65,10 +65,10 @@ impl Mark {
             file.sync_data()
         });
         match written {
-            Err(error) if error.kind() == ErrorKind::StorageFull => match fs::remove_file(&path) {
-                Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-                _ => sync_directory(dir),
-            },
+            Err(error) if error.kind() == ErrorKind::StorageFull => {
+                unless_missing(fs::remove_file(&path))?;
+                sync_directory(dir)
+            }
             written => written,
         }
     }
