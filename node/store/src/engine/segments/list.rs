@@ -126,11 +126,10 @@ impl List {
     }
 
     /// Changes the set of segments.
-    pub fn edit<T>(&mut self, edit: impl FnOnce(&mut Vec<Arc<Segment>>) -> T) -> T {
+    pub fn edit(&mut self, edit: impl FnOnce(&mut Vec<Arc<Segment>>)) {
         let mut segments = std::mem::take(&mut self.segments);
-        let result = edit(&mut segments);
+        edit(&mut segments);
         *self = Self::new(segments);
-        result
     }
 
     /// The position of the first segment that may have `key` or a higher one.

@@ -83,7 +83,10 @@ impl Segments {
             retired: RetiredFiles::default(),
             appender: Mutex::new(appender),
             checkpoints: Checkpoints::after(&list),
-            state: RwLock::new(State::of(list)),
+            state: RwLock::new(State {
+                list: Arc::new(list),
+                ..State::default()
+            }),
             failure: OnceLock::new(),
             is_stopped: false.into(),
             thread: OnceLock::new(),

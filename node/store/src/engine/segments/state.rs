@@ -12,6 +12,7 @@ use super::list::{List, Segment};
 pub(super) type Changes = BTreeMap<Bytes, Option<Bytes>>;
 
 /// What readers see. Each batch changes it in one step.
+#[derive(Default)]
 pub(super) struct State {
     pub list: Arc<List>,
     /// The changes of hot keys since the latest checkpoint began.
@@ -23,18 +24,6 @@ pub(super) struct State {
     pub changes_bytes: u64,
     /// The size of the records that were appended since the latest checkpoint began.
     pub appended_bytes: u64,
-}
-
-impl State {
-    pub fn of(list: List) -> Self {
-        Self {
-            list: Arc::new(list),
-            changes: Changes::new(),
-            checkpointed: Arc::default(),
-            changes_bytes: 0,
-            appended_bytes: 0,
-        }
-    }
 }
 
 /// Every change to a segment increases one of these sizes, so comparing them detects changes.
