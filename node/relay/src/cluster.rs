@@ -160,7 +160,7 @@ impl Node {
 }
 
 /// What the relay knows of a cluster.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Cluster {
     id: Option<String>,
     /// Whether the user gave the ID.
@@ -181,11 +181,7 @@ impl Cluster {
         Self {
             pinned: id.is_some(),
             id,
-            nodes: BTreeMap::new(),
-            reached_at: None,
-            primary_reported_at: None,
-            primary_reachable_since: None,
-            member_ports: MemberPorts::default(),
+            ..Self::default()
         }
     }
 

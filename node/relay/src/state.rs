@@ -159,7 +159,7 @@ impl PartialEq for Destination {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     cluster: Cluster,
     links: BTreeMap<NodeAddress, Arc<Link>>,
@@ -207,13 +207,7 @@ impl State {
             backlogs: Backlogs::within(memory_limit),
             inner: Mutex::new(Inner {
                 cluster: Cluster::new(cluster_id),
-                links: BTreeMap::new(),
-                unwatched: Vec::new(),
-                detours: BTreeSet::new(),
-                slow: BTreeSet::new(),
-                starvation: Starvation::default(),
-                metrics: Metrics::default(),
-                warned_at: None,
+                ..Inner::default()
             }),
             destinations: Default::default(),
             client_port: watch::Sender::new(None),

@@ -30,14 +30,12 @@ pub async fn run(state: Arc<State>, is_behind_service: bool) {
     loop {
         for link in state.new_links().await {
             let state = Arc::clone(&state);
-            tokio::spawn(
-                Watcher {
-                    state,
-                    link,
-                    is_behind_service,
-                }
-                .run(),
-            );
+            let watcher = Watcher {
+                state,
+                link,
+                is_behind_service,
+            };
+            tokio::spawn(watcher.run());
         }
     }
 }
