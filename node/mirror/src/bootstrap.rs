@@ -17,7 +17,7 @@ use standby_etcd::pb::mirrorpb::Mirroring;
 use standby_etcd::state::{EtcdState, Import, ImportError};
 use standby_store::disk::disk_space;
 
-use crate::connection::{unless, within};
+use crate::connection::{scan, unless, within};
 use crate::limits::SCAN_TIMEOUT;
 use crate::omissions::Omissions;
 use crate::options::SourceOptions;
@@ -164,13 +164,7 @@ impl Bootstrap<'_> {
 
     async fn download(&self, source: &Source) -> Result<File> {
         let doing = "download the source's snapshot";
-        let blobs = within(
-            SCAN_TIMEOUT,
-            doing,
-            source.maintenance().snapshot(SnapshotRequest {}),
-        )
-        .await;
-        let mut blobs = blobs?.into_inner();
+        let mut blobs = scan(doing, source.maintenance().snapshot(SnapshotRequest {})).await?;
         let mut is_first = true;
         let mut file = tempfile::tempfile_in(self.dir).map_err(volume_error)?;
         while let Some(part) = within(SCAN_TIMEOUT, doing, blobs.message()).await? {

@@ -30,7 +30,7 @@ use tonic::body::Body;
 use tonic::{Code, Response, Status};
 use tower::BoxError;
 
-use crate::limits::{ALERT_TIMEOUT, CALL_TIMEOUT, PING_INTERVAL};
+use crate::limits::{ALERT_TIMEOUT, CALL_TIMEOUT, PING_INTERVAL, SCAN_TIMEOUT};
 use crate::options::{Credentials, Endpoint};
 
 /// The transport of the gRPC clients. It closes with its last clone.
@@ -118,9 +118,15 @@ pub(crate) async fn call<T>(
     doing: &str,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T> {
-    within(CALL_TIMEOUT, doing, call)
-        .await
-        .map(Response::into_inner)
+    Ok(within(CALL_TIMEOUT, doing, call).await?.into_inner())
+}
+
+/// Like [`call`], for one that may read a whole database.
+pub(crate) async fn scan<T>(
+    doing: &str,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T> {
+    Ok(within(SCAN_TIMEOUT, doing, call).await?.into_inner())
 }
 
 /// Awaits a call or a message for up to `limit`.

@@ -130,9 +130,7 @@ impl<'a> Follower<'a> {
         let before = self.state.revision;
         self.call(revisions.into_iter().map(Step::Revision).collect(), 0)
             .await?;
-        (self.state.revision > before)
-            .then_some(())
-            .ok_or_else(overtaken)
+        (self.state.revision > before).ok_or_else(overtaken)
     }
 
     async fn read_revision(&mut self) -> Result<i64> {

@@ -23,8 +23,8 @@ use standby_etcd::state::ReadView;
 use tonic::{Code, Streaming};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::connection::{Connection, call, rejection, unless, within};
-use crate::limits::{CALL_TIMEOUT, LEASE_CALLS_MAX, RESPONSE_BYTES_MAX, SCAN_TIMEOUT};
+use crate::connection::{Connection, call, rejection, scan, unless, within};
+use crate::limits::{CALL_TIMEOUT, LEASE_CALLS_MAX, RESPONSE_BYTES_MAX};
 use crate::options::{Credentials, Endpoint, SourceOptions};
 
 /// As both ends of a range, it selects every key.
@@ -184,13 +184,8 @@ impl Source {
             count_only: true,
             ..Default::default()
         };
-        let reply = within(
-            SCAN_TIMEOUT,
-            "count the source's keys",
-            self.kv().range(request),
-        )
-        .await?;
-        Ok(reply.get_ref().count.unsigned_abs())
+        let reply = scan("count the source's keys", self.kv().range(request)).await?;
+        Ok(reply.count.unsigned_abs())
     }
 
     /// Watches every key.
@@ -240,13 +235,7 @@ impl Source {
     /// of a source that is fully compacted.
     pub async fn hash(&self, revision: i64) -> Result<Hashed> {
         let request = pb::HashKvRequest { revision };
-        let reply = within(
-            SCAN_TIMEOUT,
-            "hash the source",
-            self.maintenance().hash_kv(request),
-        )
-        .await?;
-        let reply = reply.into_inner();
+        let reply = scan("hash the source", self.maintenance().hash_kv(request)).await?;
         let current = reply.header.unwrap_or_default().revision;
         Ok(Hashed {
             revision: if revision == 0 { current } else { revision },
@@ -403,13 +392,8 @@ impl Source {
             )
         };
         let copied = copy.range(&request).map(summary).ok();
-        let listed = within(
-            SCAN_TIMEOUT,
-            "count the source's keys",
-            self.kv().range(request),
-        )
-        .await?;
-        if copied == Some(summary(listed.into_inner())) {
+        let listed = scan("count the source's keys", self.kv().range(request)).await?;
+        if copied == Some(summary(listed)) {
             return Ok(());
         }
         let message = format!(
