@@ -264,13 +264,9 @@ impl Cloud<'_> {
         let builder = builder
             .with_bucket_name(self.bucket)
             .with_http_connector(connector)
-            .with_disable_bulk_delete(true);
-        shared(
-            builder
-                .with_client_options(self.http()?)
-                .with_retry(retry())
-                .build(),
-        )
+            .with_disable_bulk_delete(true)
+            .with_retry(retry());
+        shared(builder.with_client_options(self.http()?).build())
     }
 
     fn google(&self) -> Result<Client> {
@@ -311,13 +307,9 @@ impl Cloud<'_> {
         let builder = builder
             .with_http_connector(self.connector(endpoint)?)
             .with_account(account)
-            .with_container_name(self.bucket);
-        shared(
-            builder
-                .with_client_options(self.http()?)
-                .with_retry(retry())
-                .build(),
-        )
+            .with_container_name(self.bucket)
+            .with_retry(retry());
+        shared(builder.with_client_options(self.http()?).build())
     }
 }
 
