@@ -50,9 +50,5 @@ pub(crate) fn verify(source: &dyn Source) -> Result<(), Error> {
     }
     let mut stored = [0; CHECKSUM_BYTES];
     source.fill(&mut stored, end)?;
-    if stored == checksum.finish() {
-        Ok(())
-    } else {
-        Err(Error::Checksum)
-    }
+    (stored == checksum.finish()).ok_or(Error::Checksum)
 }
