@@ -6,7 +6,7 @@ use rustix::process::{Resource, getrlimit};
 
 use super::error::EngineError;
 use crate::limits::{
-    ENGINE_CACHE_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_MEMTABLE_BYTES, ENGINE_WORKERS,
+    ENGINE_CACHE_BYTES, ENGINE_FILES, ENGINE_FILES_DIVISOR, ENGINE_MEMTABLE_BYTES,
     RECORD_SEGMENT_BYTES,
 };
 
@@ -21,8 +21,6 @@ pub struct FjallOptions {
     pub cache_bytes: u64,
     /// Memtable size in bytes at which writes are flushed to an SST file.
     pub memtable_bytes: u64,
-    /// Number of flush and compaction threads; at least one.
-    pub workers: usize,
     /// First key of the hot keyspace. Keys below it are written once in ascending order; keys from
     /// it on are rewritten often. If it changes, the next open moves the affected keys.
     pub hot_keys_from: Option<&'static [u8]>,
@@ -74,7 +72,6 @@ impl Default for FjallOptions {
         Self {
             cache_bytes: ENGINE_CACHE_BYTES,
             memtable_bytes: ENGINE_MEMTABLE_BYTES,
-            workers: ENGINE_WORKERS,
             hot_keys_from: None,
             uses_segments: false,
             segment_bytes: RECORD_SEGMENT_BYTES,

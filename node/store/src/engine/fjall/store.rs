@@ -20,7 +20,7 @@ use crate::engine::directory;
 use crate::engine::error::{EngineError, engine_error, io_error};
 use crate::engine::interface::{Batch, Bounds, Pair, PairIter, is_empty_range};
 use crate::engine::options::{FjallOptions, open_files_max};
-use crate::limits::{ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_WRITEBACK_BYTES};
+use crate::limits::{ENGINE_CHANGE_OVERHEAD_BYTES, ENGINE_WORKERS, ENGINE_WRITEBACK_BYTES};
 
 const KEYSPACE: &str = "state";
 /// The keyspace of the hot keys, under its on-disk name.
@@ -190,7 +190,7 @@ impl Store {
             // Journals are deleted once their data is flushed, and both keyspaces flush together.
             .max_journaling_size(UNLIMITED_BYTES)
             .max_cached_files(Some(open_files_max()))
-            .worker_threads(options.workers)
+            .worker_threads(ENGINE_WORKERS)
             .manual_journal_persist(true)
             .open()
             .map_err(engine_error)?;
