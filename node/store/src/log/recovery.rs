@@ -166,7 +166,6 @@ fn list(disk: &dyn Disk, found: &mut Scanned) -> Result<Vec<Candidate>, LogError
         let Some((id, kind)) = parse_name(&name) else {
             continue;
         };
-
         found.next_id = found.next_id.max(id.saturating_add(1));
         match kind {
             FileKind::Spare => {
