@@ -183,12 +183,8 @@ impl Volume {
     /// volume. Call it when the volume has lost acknowledged entries (V11), before truncating or
     /// resetting the log.
     pub fn renew_identity(&mut self) -> Result<VolumeId, VolumeError> {
-        let volume = identity::random_volume_id();
-        self.replace_identity(Identity {
-            volume: volume.clone(),
-            ..self.identity.clone()
-        })?;
-        Ok(volume)
+        self.replace_identity(self.identity.clone().renewed())?;
+        Ok(self.identity.volume.clone())
     }
 
     /// Returns the last adopted view with its addresses, or `None` if none was ever stored.
@@ -231,7 +227,7 @@ impl Volume {
     }
 
     fn read_view(&self) -> Result<Option<(State, Slots)>, VolumeError> {
-        let found = slots::read(self.dir(), STATE_FILE)?;
+        let found = slots::read(self.dir())?;
         if found.is_none() && self.identity.view_stored {
             let path = self.path.join(STATE_FILE);
             let reason = "the file is missing, although a view was adopted".to_owned();
@@ -255,10 +251,10 @@ impl Volume {
         let state = State::new(stored.clone(), self.level);
         self.slots = Some(match known {
             Some(mut slots) => {
-                slots.store(self.dir(), STATE_FILE, state)?;
+                slots.store(self.dir(), state)?;
                 slots
             }
-            None => Slots::create(self.dir(), STATE_FILE, state)?,
+            None => Slots::create(self.dir(), state)?,
         });
         if !self.identity.view_stored {
             self.replace_identity(Identity {
@@ -276,7 +272,7 @@ impl Volume {
     /// After [`VolumeError::Io`] the process must exit.
     pub fn ensure_view_durable(&mut self) -> Result<(), VolumeError> {
         match self.read_view()? {
-            Some((_, slots)) => slots.rewrite(self.dir(), STATE_FILE),
+            Some((_, slots)) => slots.rewrite(self.dir()),
             None => Ok(()),
         }
     }
@@ -290,7 +286,7 @@ impl Volume {
         let Some(mut slots) = self.slots.take() else {
             return Ok(());
         };
-        slots.mirror(self.dir(), STATE_FILE)?;
+        slots.mirror(self.dir())?;
         self.slots = Some(slots);
         Ok(())
     }

@@ -12,9 +12,9 @@ use super::directory::{Volume, lock};
 use super::error::VolumeError;
 use super::feed::FEED_FILE;
 use super::files::{IDENTITY_FILE, STATE_FILE};
-use super::identity::{Identity, random_volume_id};
+use super::identity::Identity;
 use super::restore::RESTORE_FILE;
-use crate::disk::{DirectoryDisk, sync_directory};
+use crate::disk::{DirectoryDisk, sync_directory, unless_missing};
 use crate::engine::FjallEngine;
 
 /// The directory in which a replacement of the log is written.
@@ -73,13 +73,7 @@ impl Volume {
             read => read?,
         };
         let is_intact = stored.is_some();
-        let identity = stored.unwrap_or_else(|| Identity {
-            volume: random_volume_id(),
-            cluster_id: None,
-            node_name: String::new(),
-            view_stored: false,
-            interface: None,
-        });
+        let identity = stored.unwrap_or_else(|| Identity::new(""));
         let volume = Self::new(Arc::new(disk), path, identity, Some(lock));
         volume.finish_log_replacement()?;
         Ok((volume, is_intact))
@@ -221,11 +215,4 @@ fn save((file, range): &FileRange, dir: &Path) -> io::Result<()> {
     let mut copy = fs::File::create(path.with_added_extension(format!("from-{}", range.start)))?;
     io::copy(&mut source.take(range.end - range.start), &mut copy)?;
     copy.sync_all()
-}
-
-fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
 }
