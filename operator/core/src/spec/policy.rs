@@ -1,8 +1,6 @@
 //! The spec's failover policy: where the primary should run, when it may be moved, and how often it
 //! may be failed over on suspicion.
 
-use std::fmt;
-
 use croner::Cron;
 use croner::parser::{CronParser, Seconds};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
@@ -15,7 +13,6 @@ pub struct Window {
     opens: Cron,
     zone: TimeZone,
     duration: SignedDuration,
-    text: String,
 }
 
 /// Why a maintenance window is invalid.
@@ -92,7 +89,6 @@ impl Window {
             opens,
             zone,
             duration: SignedDuration::from_mins(minutes),
-            text: format!("{schedule} {time_zone}, {minutes} min"),
         })
     }
 
@@ -111,12 +107,6 @@ impl Window {
         let local = wall.to_zoned(self.zone.clone());
         let next = self.opens.find_next_occurrence(&local, false).ok()?;
         Some(next.timestamp())
-    }
-}
-
-impl fmt::Display for Window {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 
