@@ -310,7 +310,7 @@ pub(super) fn site_secret(ca_key_pem: &str) -> String {
 /// The DNS names and IP addresses of a certificate, without duplicates.
 fn all_names(subject: &Subject<'_>, extra_names: &[String]) -> Vec<String> {
     let mut names = subject.names();
-    if matches!(subject, Subject::Node { .. } | Subject::Member { .. }) {
+    if matches!(subject, Subject::Node { .. }) {
         names.push(Ipv4Addr::LOCALHOST.to_string());
     }
     for name in extra_names {

@@ -15,7 +15,8 @@ use crate::spec::validate::ValidatedCluster;
 /// The holder of a certificate, which determines its names and key usages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject<'a> {
-    /// A node. It serves clients, peers and the operator, and connects to other nodes.
+    /// A node. It serves clients, peers and the operator, and connects to other nodes. A member of
+    /// a replica group also serves the group's Service.
     Node {
         /// The cluster's name.
         cluster: &'a str,
@@ -23,17 +24,6 @@ pub enum Subject<'a> {
         namespace: &'a str,
         /// The pod's name.
         pod: &'a str,
-    },
-    /// A node of a replica group, which also serves the group's Service.
-    Member {
-        /// The cluster's name.
-        cluster: &'a str,
-        /// The cluster's namespace.
-        namespace: &'a str,
-        /// The pod's name.
-        pod: &'a str,
-        /// The group's name.
-        group: &'a str,
     },
     /// A node's feed port, as other sites see it.
     Feed,
@@ -55,29 +45,18 @@ impl<'a> Subject<'a> {
     /// The subject of the node `pod`.
     #[must_use]
     pub fn of_node(cluster: &'a str, namespace: &'a str, pod: &'a str) -> Self {
-        match member_of(cluster, pod) {
-            Some((group, _)) => Self::Member {
-                cluster,
-                namespace,
-                pod,
-                group,
-            },
-            None => Self::Node {
-                cluster,
-                namespace,
-                pod,
-            },
+        Self::Node {
+            cluster,
+            namespace,
+            pod,
         }
     }
 
     pub(super) fn valid_days(&self) -> i64 {
         match self {
-            Self::Node { .. }
-            | Self::Member { .. }
-            | Self::Feed
-            | Self::Operator
-            | Self::Mirror
-            | Self::Archiver => limits::CERTIFICATE_VALID_DAYS,
+            Self::Node { .. } | Self::Feed | Self::Operator | Self::Mirror | Self::Archiver => {
+                limits::CERTIFICATE_VALID_DAYS
+            }
             Self::Client | Self::User(_) | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
     }
@@ -104,22 +83,10 @@ impl<'a> Subject<'a> {
                     names.extend(service_names(service::name(cluster, access), namespace));
                 }
                 names.push("localhost".to_owned());
-                names
-            }
-            Self::Member {
-                cluster,
-                namespace,
-                pod,
-                group,
-            } => {
-                let mut names = Self::Node {
-                    cluster,
-                    namespace,
-                    pod,
+                if let Some((group, _)) = member_of(cluster, pod) {
+                    let service = service::name(&groups::prefix(cluster, group), Access::ReadOnly);
+                    names.extend(service_names(service, namespace));
                 }
-                .names();
-                let service = service::name(&groups::prefix(cluster, group), Access::ReadOnly);
-                names.extend(service_names(service, namespace));
                 names
             }
             Self::Feed => vec![identity::FEED.to_owned()],
@@ -134,7 +101,7 @@ impl<'a> Subject<'a> {
 
     pub(super) fn kind(&self) -> &'static str {
         match self {
-            Self::Node { .. } | Self::Member { .. } => "node",
+            Self::Node { .. } => "node",
             Self::Feed => "feed",
             Self::Site(_) => "site",
             Self::Client => "client",
@@ -147,7 +114,7 @@ impl<'a> Subject<'a> {
 
     pub(super) fn usages(&self) -> Vec<ExtendedKeyUsagePurpose> {
         match self {
-            Self::Node { .. } | Self::Member { .. } | Self::Mirror => {
+            Self::Node { .. } | Self::Mirror => {
                 vec![
                     ExtendedKeyUsagePurpose::ServerAuth,
                     ExtendedKeyUsagePurpose::ClientAuth,
