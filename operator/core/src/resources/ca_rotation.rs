@@ -16,7 +16,8 @@ use standby_api::names;
 
 use super::limits;
 use super::pki::{
-    Authority, PkiError, can_reissue, renewal_time, secret_text, site_secret, write_times,
+    Authority, PkiError, can_reissue, renewal_time, required_text, secret_text, site_secret,
+    write_times,
 };
 use super::secret_keys::{
     KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,
@@ -155,12 +156,7 @@ pub fn patch(
     namespace: &str,
     now: Timestamp,
 ) -> Result<Value, PkiError> {
-    let required = |key: &'static str| {
-        secret_text(secret, key).ok_or(PkiError::Missing {
-            secret: secret.metadata.name.clone().unwrap_or_default(),
-            key,
-        })
-    };
+    let required = |key| required_text(secret, key);
     let mut settled = Value::Null;
     let mut annotations = json!({});
     let data = match step {

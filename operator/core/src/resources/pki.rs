@@ -139,17 +139,11 @@ impl Authority {
 
     /// Loads the CA from its Secret.
     pub fn from_secret(secret: &Secret) -> Result<Self, PkiError> {
-        let name = || secret.metadata.name.clone().unwrap_or_default();
-        let required = |key| {
-            secret_text(secret, key).ok_or(PkiError::Missing {
-                secret: name(),
-                key,
-            })
-        };
+        let required = |key| required_text(secret, key);
         let certificate_pem = required(KEY_CERTIFICATE)?;
         let key_pem = required(KEY_PRIVATE)?;
         let fail = |source| PkiError::Authority {
-            secret: name(),
+            secret: secret.metadata.name.clone().unwrap_or_default(),
             source,
         };
         let key = KeyPair::from_pem(&key_pem).map_err(fail)?;
@@ -339,6 +333,13 @@ pub fn write_times(secret: &Secret) -> impl Iterator<Item = Timestamp> {
 pub(super) fn secret_text(secret: &Secret, key: &str) -> Option<String> {
     let bytes = secret.data.as_ref()?.get(key)?;
     String::from_utf8(bytes.0.clone()).ok()
+}
+
+pub(super) fn required_text(secret: &Secret, key: &'static str) -> Result<String, PkiError> {
+    secret_text(secret, key).ok_or(PkiError::Missing {
+        secret: secret.metadata.name.clone().unwrap_or_default(),
+        key,
+    })
 }
 
 /// rcgen would choose P-384, whose handshakes cost several times as much CPU. That matters when all

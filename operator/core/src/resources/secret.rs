@@ -74,7 +74,7 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
         (KEY_CERTIFICATE, authority.certificate_pem()),
         (KEY_PRIVATE, authority.key_pem()),
     ];
-    let mut secret = secret(cluster, name, meta::labels(cluster), &data);
+    let mut secret = secret(cluster, name, &data);
     // A pending revocation counts as finished, because a new CA has issued nothing to revoke.
     secret.metadata.annotations = cluster.certificates.revocation.as_ref().map(|request| {
         let keys = [
@@ -94,55 +94,39 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
 /// The Secret that applications use.
 #[must_use]
 pub fn client(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(
-        cluster,
-        client_name(&cluster.name),
-        meta::labels(cluster),
-        issued,
-    )
+    leaf(cluster, client_name(&cluster.name), issued)
 }
 
 /// A declared user's Secret.
 #[must_use]
 pub fn user(cluster: &ValidatedCluster, user: &str, issued: &Issued) -> Secret {
-    let name = user_name(&cluster.name, user);
-    leaf(cluster, name, meta::labels(cluster), issued)
+    leaf(cluster, user_name(&cluster.name, user), issued)
 }
 
 /// The Secret that the operator authenticates to nodes with.
 #[must_use]
 pub fn operator(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(
-        cluster,
-        operator_name(&cluster.name),
-        meta::labels(cluster),
-        issued,
-    )
+    leaf(cluster, operator_name(&cluster.name), issued)
 }
 
 /// The Secret of the archiver's control port.
 #[must_use]
 pub fn archiver(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    let name = archiver_name(&cluster.name);
-    leaf(cluster, name, meta::labels(cluster), issued)
+    leaf(cluster, archiver_name(&cluster.name), issued)
 }
 
 /// The mirror's Secret.
 #[must_use]
 pub fn mirror(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    let name = mirror_name(&cluster.name);
-    leaf(cluster, name, meta::labels(cluster), issued)
+    leaf(cluster, mirror_name(&cluster.name), issued)
 }
 
 /// A node's Secret.
 #[must_use]
 pub fn node(cluster: &ValidatedCluster, pod: &str, issued: &Issued) -> Secret {
-    leaf(
-        cluster,
-        node_name(pod),
-        meta::instance_labels(cluster, pod),
-        issued,
-    )
+    let mut secret = leaf(cluster, node_name(pod), issued);
+    secret.metadata.labels = Some(meta::instance_labels(cluster, pod));
+    secret
 }
 
 /// Adds the site's secrets to a node's Secret.
@@ -166,22 +150,16 @@ pub fn add_feed(node: &mut Secret, issued: &Issued) {
 /// The Secret that the administrator copies to another site.
 #[must_use]
 pub fn site(cluster: &ValidatedCluster, site: &str, issued: &Issued) -> Secret {
-    let name = site::site_secret_name(&cluster.name, site);
-    leaf(cluster, name, meta::labels(cluster), issued)
+    leaf(cluster, site::site_secret_name(&cluster.name, site), issued)
 }
 
-fn leaf(
-    cluster: &ValidatedCluster,
-    name: String,
-    labels: BTreeMap<String, String>,
-    issued: &Issued,
-) -> Secret {
+fn leaf(cluster: &ValidatedCluster, name: String, issued: &Issued) -> Secret {
     let data = [
         (KEY_CERTIFICATE, issued.certificate_pem.as_str()),
         (KEY_PRIVATE, issued.key_pem.as_str()),
         (KEY_CA, issued.ca_pem.as_str()),
     ];
-    let mut secret = secret(cluster, name, labels, &data);
+    let mut secret = secret(cluster, name, &data);
     secret.metadata.annotations = Some(BTreeMap::from([(
         names::ANNOTATION_RENEW_AT.to_owned(),
         issued.renew_at.to_string(),
@@ -189,15 +167,10 @@ fn leaf(
     secret
 }
 
-fn secret(
-    cluster: &ValidatedCluster,
-    name: String,
-    labels: BTreeMap<String, String>,
-    data: &[(&str, &str)],
-) -> Secret {
+fn secret(cluster: &ValidatedCluster, name: String, data: &[(&str, &str)]) -> Secret {
     let bytes = |text: &str| ByteString(text.as_bytes().to_vec());
     Secret {
-        metadata: meta::owned(cluster, name, labels),
+        metadata: meta::owned(cluster, name, meta::labels(cluster)),
         type_: Some("kubernetes.io/tls".to_owned()),
         data: Some(
             data.iter()
