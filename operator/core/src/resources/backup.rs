@@ -282,7 +282,7 @@ fn fill_first_node(
     command.flag("cluster-id", &cluster.id);
     // The pod may run again, and must then leave the data alone.
     command.switch("if-empty", true);
-    command.data(command::claim(first_node(cluster)));
+    command.data(pod::claim(first_node(cluster)));
     if cluster.format_level > LEVEL_MIN {
         command.variable("STANDBY_FORMAT_LEVEL", cluster.format_level);
     }

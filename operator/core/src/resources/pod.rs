@@ -14,14 +14,15 @@ use k8s_openapi::api::core::v1::{
 };
 use standby_api::{NodeRole, names};
 
-pub(super) use self::container::PORT_NAME_PROBE;
 use self::container::container;
+pub(super) use self::container::{PORT_NAME_PROBE, tcp_port, variable};
 pub(super) use self::hash::short_hash;
 pub use self::hash::{LAYOUT_VERSION, built_from};
 use self::scheduling::{affinity, spread, tolerations};
 pub use self::scheduling::{allow_shared_host, pin_to_volume, requires_host_spread, tolerates};
 pub use self::volumes::references;
 use self::volumes::volumes;
+pub(super) use self::volumes::{claim, secret_source};
 use super::{limits, meta};
 use crate::spec::groups::member_of;
 pub use crate::spec::pod_template::CONTAINER;

@@ -2,13 +2,11 @@
 
 use std::fmt::Display;
 
-use k8s_openapi::api::core::v1::{
-    EnvVar, PersistentVolumeClaimVolumeSource, SecretVolumeSource, Volume, VolumeMount,
-};
+use k8s_openapi::api::core::v1::{EnvVar, SecretVolumeSource, Volume, VolumeMount};
 use standby_api::backup::{Addressing, Checksum, Store};
 use standby_api::migration::EtcdSource;
 
-use crate::resources::limits;
+use crate::resources::{limits, pod};
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the pod's volume for a store on a PVC. It also names the flag `--volume-dir`.
@@ -22,17 +20,7 @@ pub(super) fn url(store: &Store, directory: &str) -> String {
     format!("{scheme}://{}{directory}", path.trim_end_matches('/'))
 }
 
-/// A volume that is the PVC `name`.
-pub(super) fn claim(name: String) -> Volume {
-    Volume {
-        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-            claim_name: name,
-            read_only: None,
-        }),
-        ..Volume::default()
-    }
-}
-
+#[derive(Default)]
 pub(super) struct Command {
     pub arguments: Vec<String>,
     pub variables: Vec<EnvVar>,
@@ -44,9 +32,7 @@ impl Command {
     fn bare(verb: &str) -> Self {
         Self {
             arguments: vec![verb.to_owned()],
-            variables: Vec::new(),
-            mounts: Vec::new(),
-            volumes: Vec::new(),
+            ..Self::default()
         }
     }
 
@@ -77,7 +63,7 @@ impl Command {
             command.mount(
                 STORE_VOLUME,
                 STORE_DIR.to_owned(),
-                claim(volume.claim_name.clone()),
+                pod::claim(volume.claim_name.clone()),
             );
         }
         command.optional("endpoint", store.endpoint.as_ref());
@@ -124,11 +110,7 @@ impl Command {
 
     /// Passes a setting as a variable, which an older image ignores. It would refuse an unknown flag.
     pub(super) fn variable(&mut self, name: &str, value: impl Display) {
-        self.variables.push(EnvVar {
-            name: name.to_owned(),
-            value: Some(value.to_string()),
-            value_from: None,
-        });
+        self.variables.push(pod::variable(name, value.to_string()));
     }
 
     /// Passes `requireEncryption` if it is set. The node derives its default from the keys.
@@ -144,10 +126,8 @@ impl Command {
     pub(super) fn secret(&mut self, name: &str, secret: &str, optional: bool) {
         let volume = Volume {
             secret: Some(SecretVolumeSource {
-                secret_name: Some(secret.to_owned()),
-                default_mode: Some(limits::TLS_FILE_MODE),
                 optional: Some(optional),
-                ..SecretVolumeSource::default()
+                ..pod::secret_source(secret)
             }),
             ..Volume::default()
         };

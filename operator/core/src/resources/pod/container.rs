@@ -17,19 +17,13 @@ use crate::spec::validate::ValidatedCluster;
 pub(crate) const PORT_NAME_PROBE: &str = "probe";
 
 pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
-    let port = |(name, port): (&str, u16)| ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: port.into(),
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
-    };
     Container {
         name: CONTAINER.to_owned(),
         image: Some(cluster.pod.image.clone()),
         image_pull_policy: cluster.pod.image_pull_policy.map(pull_policy),
         args: Some(arguments(cluster, name)),
         env: service_delay(cluster).map(|variable| vec![variable]),
-        ports: Some(ports(cluster).map(port).collect()),
+        ports: Some(ports(cluster).map(tcp_port).collect()),
         startup_probe: Some(probe(
             "/livez",
             limits::STARTUP_PERIOD_SECONDS,
@@ -69,11 +63,25 @@ pub(super) fn container(cluster: &ValidatedCluster, name: &str) -> Container {
 }
 
 fn service_delay(cluster: &ValidatedCluster) -> Option<EnvVar> {
-    (!cluster.service_delay.is_zero()).then(|| EnvVar {
-        name: "STANDBY_SERVICE_DELAY_MS".to_owned(),
-        value: Some(cluster.service_delay.as_millis().to_string()),
+    let delay = cluster.service_delay;
+    (!delay.is_zero()).then(|| variable("STANDBY_SERVICE_DELAY_MS", delay.as_millis().to_string()))
+}
+
+pub(crate) fn variable(name: &str, value: String) -> EnvVar {
+    EnvVar {
+        name: name.to_owned(),
+        value: Some(value),
         value_from: None,
-    })
+    }
+}
+
+pub(crate) fn tcp_port((name, port): (&str, u16)) -> ContainerPort {
+    ContainerPort {
+        name: Some(name.to_owned()),
+        container_port: port.into(),
+        protocol: Some("TCP".to_owned()),
+        ..ContainerPort::default()
+    }
 }
 
 fn resources(cluster: &ValidatedCluster) -> ResourceRequirements {

@@ -23,15 +23,10 @@ struct SecretMount {
 
 impl SecretMount {
     fn new(volume: &'static str, path: &'static str, secret: &str) -> Self {
-        let source = SecretVolumeSource {
-            secret_name: Some(secret.to_owned()),
-            default_mode: Some(limits::TLS_FILE_MODE),
-            ..SecretVolumeSource::default()
-        };
         Self {
             volume,
             path,
-            source,
+            source: secret_source(secret),
         }
     }
 
@@ -43,6 +38,25 @@ impl SecretMount {
             ..KeyToPath::default()
         });
         self
+    }
+}
+
+pub(crate) fn secret_source(secret: &str) -> SecretVolumeSource {
+    SecretVolumeSource {
+        secret_name: Some(secret.to_owned()),
+        default_mode: Some(limits::TLS_FILE_MODE),
+        ..SecretVolumeSource::default()
+    }
+}
+
+/// A volume that is the PVC `name`.
+pub(crate) fn claim(name: String) -> Volume {
+    Volume {
+        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
+            claim_name: name,
+            read_only: None,
+        }),
+        ..Volume::default()
     }
 }
 
@@ -116,11 +130,7 @@ pub(super) fn mounts(cluster: &ValidatedCluster, pod: &str) -> Vec<VolumeMount> 
 pub(super) fn volumes(cluster: &ValidatedCluster, pod: &str) -> Vec<Volume> {
     let data = Volume {
         name: VOLUME_DATA.to_owned(),
-        persistent_volume_claim: Some(PersistentVolumeClaimVolumeSource {
-            claim_name: pod.to_owned(),
-            read_only: None,
-        }),
-        ..Volume::default()
+        ..claim(pod.to_owned())
     };
     let secrets = secrets(cluster, pod).into_iter().map(|secret| Volume {
         name: secret.volume.to_owned(),

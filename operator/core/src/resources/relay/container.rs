@@ -1,7 +1,7 @@
 //! The container of a per-host relay.
 
 use k8s_openapi::api::core::v1::{
-    Container, ContainerPort, EnvVar, Lifecycle, LifecycleHandler, Probe, SleepAction, VolumeMount,
+    Container, EnvVar, Lifecycle, LifecycleHandler, Probe, SleepAction, VolumeMount,
 };
 use standby_api::addresses;
 
@@ -22,12 +22,6 @@ pub(super) fn container(
     let client = cluster.profile().read_write_port;
     let probe = limits::PORT_PROBE;
     let nodes = addresses::nodes_service_name(&cluster.name);
-    let port = |(name, port): (&str, u16)| ContainerPort {
-        name: Some(name.to_owned()),
-        container_port: port.into(),
-        protocol: Some("TCP".to_owned()),
-        ..ContainerPort::default()
-    };
     let mut ports = vec![
         (service::PORT_NAME_CLIENT, client),
         (pod::PORT_NAME_PROBE, probe),
@@ -47,7 +41,7 @@ pub(super) fn container(
             "--log-format=json".to_owned(),
         ]),
         env: Some(variables(cluster, relay)),
-        ports: Some(ports.into_iter().map(port).collect()),
+        ports: Some(ports.into_iter().map(pod::tcp_port).collect()),
         image: of_node.image,
         image_pull_policy: of_node.image_pull_policy,
         lifecycle: Some(Lifecycle {
@@ -101,13 +95,9 @@ fn variables(cluster: &ValidatedCluster, relay: &Relay) -> Vec<EnvVar> {
         Some(("STANDBY_RELAY_NODES_FILE", nodes_file)),
     ];
     let limit = connections_max(relay).map(|count| (MAX_CONNECTIONS, count.to_string()));
-    let variable = |(name, value): (&str, String)| EnvVar {
-        name: name.to_owned(),
-        value: Some(value),
-        value_from: None,
-    };
     let all = variables.into_iter().flatten().chain(limit);
-    all.map(variable).collect()
+    all.map(|(name, value)| pod::variable(name, value))
+        .collect()
 }
 
 /// As many connections as fit the relay's memory limit. `None` if the user has set the number.
