@@ -1,9 +1,9 @@
 //! The Service through which other sites reach the feed.
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::site::feed_service_name;
 
+use super::service::tcp_port;
 use super::{limits, meta};
 use crate::spec::validate::ValidatedCluster;
 
@@ -21,18 +21,13 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     );
     let annotations = &feed.service_annotations;
     metadata.annotations = (!annotations.is_empty()).then(|| annotations.clone());
-    let port = limits::PORT_FEED.into();
     Some(Service {
         metadata,
         spec: Some(ServiceSpec {
             type_: Some(feed.service_type.as_str().to_owned()),
             ports: Some(vec![ServicePort {
-                name: Some(PORT_NAME.to_owned()),
-                port,
-                target_port: Some(IntOrString::Int(port)),
                 node_port: feed.node_port,
-                protocol: Some("TCP".to_owned()),
-                ..ServicePort::default()
+                ..tcp_port(PORT_NAME, limits::PORT_FEED, limits::PORT_FEED)
             }]),
             ..ServiceSpec::default()
         }),

@@ -55,12 +55,8 @@ pub fn service(cluster: &ValidatedCluster) -> Option<Service> {
     spec.selector = Some(meta::relay_selector_labels(&cluster.name));
     for (name, port) in service::further_relay_ports(cluster) {
         spec.ports.get_or_insert_default().push(ServicePort {
-            name: Some(name.to_owned()),
-            port: port.into(),
-            target_port: Some(IntOrString::Int(port.into())),
-            protocol: Some("TCP".to_owned()),
             app_protocol: service::app_protocol(cluster),
-            ..ServicePort::default()
+            ..service::tcp_port(name, port, port)
         });
     }
     let (policy, distribution) = match routing {

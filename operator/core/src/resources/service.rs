@@ -113,6 +113,16 @@ pub(super) fn app_protocol(cluster: &ValidatedCluster) -> Option<String> {
     (cluster.interface == Interface::Zeo).then(|| "tcp".to_owned())
 }
 
+pub(super) fn tcp_port(name: &str, port: u16, target_port: u16) -> ServicePort {
+    ServicePort {
+        name: Some(name.to_owned()),
+        port: port.into(),
+        target_port: Some(IntOrString::Int(target_port.into())),
+        protocol: Some("TCP".to_owned()),
+        ..ServicePort::default()
+    }
+}
+
 pub(super) fn from_template(
     cluster: &ValidatedCluster,
     name: String,
@@ -133,12 +143,9 @@ pub(super) fn from_template(
             load_balancer_class: template.load_balancer_class,
             load_balancer_source_ranges: Some(source_ranges).filter(|all| !all.is_empty()),
             ports: Some(vec![ServicePort {
-                name: Some(PORT_NAME_CLIENT.to_owned()),
-                port: port.into(),
-                target_port: Some(IntOrString::Int(target_port.into())),
                 node_port: template.node_port,
                 app_protocol: app_protocol(cluster),
-                protocol: Some("TCP".to_owned()),
+                ..tcp_port(PORT_NAME_CLIENT, port, target_port)
             }]),
             ..ServiceSpec::default()
         }),
