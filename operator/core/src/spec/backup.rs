@@ -119,9 +119,7 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn reject(&mut self, field: &str, problem: &str) {
-        let field = field.to_owned();
-        let problem = problem.to_owned();
-        self.errors.push(Invalid::Backup { field, problem });
+        self.errors.push(Invalid::field(field, problem));
     }
 
     fn require(&mut self, holds: bool, field: &str, expected: &str, given: &str) {

@@ -44,11 +44,7 @@ pub(super) fn extra_names(cluster: &str, tls: &Tls, errors: &mut Vec<Invalid>) -
     for given in &tls.extra_names {
         match canonical_name(cluster, given) {
             Ok(name) => extra_names.push(name),
-            Err(expected) => errors.push(Invalid::Form {
-                field: "spec.tls.extraNames",
-                expected,
-                given: given.clone(),
-            }),
+            Err(expected) => errors.push(Invalid::form("spec.tls.extraNames", expected, given)),
         }
     }
     extra_names

@@ -77,15 +77,6 @@ pub enum Invalid {
         /// The rejected value.
         given: String,
     },
-    /// The ZEO transaction timeout is malformed or out of range.
-    #[error(
-        "spec.zeo.transactionTimeout must be a duration between 1s and 24h, such as 30s or 5m, \
-         was {given:?}"
-    )]
-    TransactionTimeout {
-        /// The rejected value.
-        given: String,
-    },
     /// The ZEO pack schedule is malformed.
     #[error("spec.zeo.pack.{problem}")]
     PackSchedule {
@@ -136,14 +127,6 @@ pub enum Invalid {
         /// The field's path.
         field: String,
         /// The rest of the sentence.
-        problem: String,
-    },
-    /// A setting of `spec.backup` or `spec.bootstrap` is invalid.
-    #[error("{field} {problem}")]
-    Backup {
-        /// The field's path.
-        field: String,
-        /// What is wrong with it, as the rest of a sentence.
         problem: String,
     },
     /// A resource request exceeds its limit.
@@ -203,6 +186,14 @@ impl Invalid {
         }
     }
 
+    pub(super) fn form(field: &'static str, expected: &'static str, given: &str) -> Self {
+        Self::Form {
+            field,
+            expected,
+            given: given.to_owned(),
+        }
+    }
+
     /// Restates an error about the cluster's field as one about the group's field of that name.
     pub(super) fn in_group(&self, group: &str) -> Self {
         let message = self.to_string();
@@ -246,11 +237,7 @@ pub(super) fn or_error(
     errors: &mut Vec<Invalid>,
 ) -> Option<u64> {
     if value.is_none() {
-        errors.push(Invalid::Form {
-            field,
-            expected,
-            given: given.to_owned(),
-        });
+        errors.push(Invalid::form(field, expected, given));
     }
     value
 }

@@ -308,18 +308,10 @@ fn json<'a, T: Deserialize<'a>>(
 }
 
 fn check_lengths(by: &str, why: &str) -> Result<(), RequestError> {
-    let fits = |text: &str, max: usize| (1..=max).contains(&text.trim().chars().count());
-    if !fits(by, BY_LENGTH_MAX) {
-        return Err(RequestError::Length {
-            field: "by",
-            max: BY_LENGTH_MAX,
-        });
-    }
-    if !fits(why, WHY_LENGTH_MAX) {
-        return Err(RequestError::Length {
-            field: "why",
-            max: WHY_LENGTH_MAX,
-        });
+    for (field, text, max) in [("by", by, BY_LENGTH_MAX), ("why", why, WHY_LENGTH_MAX)] {
+        if !(1..=max).contains(&text.trim().chars().count()) {
+            return Err(RequestError::Length { field, max });
+        }
     }
     Ok(())
 }

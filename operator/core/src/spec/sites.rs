@@ -81,12 +81,7 @@ impl Sites {
 pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
     let mut expect = |is_valid: bool, field, expected, given: &String| {
         if !is_valid {
-            let given = given.clone();
-            errors.push(Invalid::Form {
-                field,
-                expected,
-                given,
-            });
+            errors.push(Invalid::form(field, expected, given));
         }
     };
     if let Some(feed) = &spec.feed {

@@ -78,9 +78,11 @@ fn timeout_flag(text: &str) -> Result<String, Invalid> {
             let seconds = timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0);
             Ok(format!("--zeo-transaction-timeout={seconds}s"))
         }
-        _ => Err(Invalid::TransactionTimeout {
-            given: text.to_owned(),
-        }),
+        _ => Err(Invalid::form(
+            "spec.zeo.transactionTimeout",
+            "a duration between 1s and 24h, such as 30s or 5m",
+            text,
+        )),
     }
 }
 
