@@ -15,9 +15,10 @@ use super::scrub_report::ScrubReport;
 use crate::limits;
 
 /// The state of the view object in the API server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Recorded {
     /// The object has not been read yet, or the API server is not responding.
+    #[default]
     Unknown,
     /// The object does not exist.
     Absent,

@@ -39,7 +39,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
-use standby_core::{Backoff, Epoch, Micros};
+use standby_core::{Epoch, Micros};
 
 pub use self::api_call::{ApiFailure, FailureKind, Urgency};
 pub use self::api_timeout::ApiTimeout;
@@ -62,6 +62,7 @@ use self::background::Lanes;
 use self::endpoint::EndpointPublisher;
 use self::events::EventFilter;
 use self::pass::Stage;
+use self::retry::Retry;
 use self::upgrade::Upgrade;
 use crate::backup::{self, BackupPlan, BackupSupervisor};
 use crate::model::{BackupFacts, ClusterFacts, Event, Moment, NodeFacts, Observation, Recorded};
@@ -72,7 +73,7 @@ use crate::status;
 use crate::tracker::{Impact, Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Reconciler {
     /// UID of the `StandbyCluster`. Empty until the first spec is loaded.
     uid: String,
@@ -97,7 +98,7 @@ pub struct Reconciler {
     /// Recording a view failed in the current pass.
     write_failed: bool,
     /// Delay after failed passes.
-    backoff: Backoff,
+    retry: Retry<{ limits::FAILOVER_RETRY_MAX_MS }>,
 
     endpoints: BTreeMap<Family, EndpointPublisher>,
     background: BackgroundWork,
@@ -109,34 +110,6 @@ pub struct Reconciler {
     reported_failover: Option<Epoch>,
     /// Effects of the input that is being handled.
     effects: Vec<Effect>,
-}
-
-impl Default for Reconciler {
-    fn default() -> Self {
-        Self {
-            uid: String::new(),
-            spec: ActiveSpec::default(),
-            tracker: Tracker::default(),
-            status: None,
-            upgrade: Upgrade::default(),
-            recorded: Recorded::Unknown,
-            record: ViewRecord::default(),
-            confirmed_at: None,
-            was_monitored: false,
-            unconfirmed_write: None,
-            stage: Stage::Idle,
-            rounds: 0,
-            write_failed: false,
-            backoff: Backoff::from_millis(limits::RETRY_MIN_MS, limits::FAILOVER_RETRY_MAX_MS),
-            endpoints: BTreeMap::new(),
-            background: BackgroundWork::default(),
-            lanes: Lanes::default(),
-            backups: BackupSupervisor::default(),
-            events: EventFilter::default(),
-            reported_failover: None,
-            effects: Vec::new(),
-        }
-    }
 }
 
 impl Reconciler {

@@ -22,9 +22,10 @@ use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Impact, Writer};
 
 /// The input that a pass is waiting for.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) enum Stage {
     /// No pass is running.
+    #[default]
     Idle,
     /// The live view, before the first plan.
     Refreshing { started: Micros },
@@ -58,7 +59,7 @@ impl Reconciler {
     /// If `input` is not the one that the previous effects asked for.
     pub fn handle(&mut self, input: Input, moment: Moment) -> Vec<Effect> {
         let now = moment.now;
-        match (mem::replace(&mut self.stage, Stage::Idle), input) {
+        match (mem::take(&mut self.stage), input) {
             (Stage::Idle, Input::Start(hints)) => self.start(hints, now),
             (Stage::Idle, Input::StartFailed(error)) => self.abort(error),
             (Stage::Idle, Input::EndpointWritten(family, result)) => {
@@ -401,7 +402,7 @@ impl Reconciler {
         if self.write_failed {
             return self.back_off();
         }
-        self.backoff.reset();
+        self.retry.succeeded();
         let publishers = self.endpoints.values_mut();
         let retries = [
             deferred,
@@ -417,7 +418,7 @@ impl Reconciler {
     }
 
     fn back_off(&mut self) {
-        let retry = Requeue::after(self.backoff.next_delay());
+        let retry = Requeue::after(self.retry.next_delay());
         self.effects.push(Effect::Requeue(retry));
     }
 

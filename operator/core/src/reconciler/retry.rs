@@ -31,6 +31,11 @@ impl<const MAX_MS: u64> Retry<MAX_MS> {
         self.not_before = now.plus(self.backoff.next_delay());
     }
 
+    /// Records a failure, for a caller that schedules the next attempt itself.
+    pub(super) fn next_delay(&mut self) -> Micros {
+        self.backoff.next_delay()
+    }
+
     /// Whether an attempt may start now. If not, it counts as deferred.
     pub(super) fn allows(&mut self, now: Micros) -> bool {
         self.deferred = self.backoff.failures() > 0 && now < self.not_before;
