@@ -7,13 +7,12 @@ use super::situation::Situation;
 use crate::limits;
 use crate::model::{NodeRole, Observation};
 use crate::rules::Context;
-use crate::rules::site::own_nodes;
+use crate::rules::site::main_nodes;
 
 /// Why the cluster keeps running unless the user insists. Only its pods keep an autoscaler from removing
 /// the hosts of local volumes.
 pub(crate) fn refusal(observation: &Observation) -> Option<String> {
-    let mut nodes = observation.nodes.iter().chain(own_nodes(observation));
-    nodes.find_map(|(name, facts)| {
+    main_nodes(observation).find_map(|(name, facts)| {
         let pvc = facts.pvc.as_ref().filter(|pvc| pvc.on_cloud_host)?;
         let host = pvc.bound_to_host.as_ref()?;
         Some(format!(
@@ -30,12 +29,7 @@ pub(super) fn assess(ctx: Context<'_>) -> Situation {
         Some(view) => format!("volumes and view (epoch {}) are kept", view.epoch),
         None => "volumes are kept".into(),
     };
-    if observation
-        .nodes
-        .values()
-        .chain(own_nodes(observation).map(|(_, facts)| facts))
-        .all(|facts| facts.pod.is_none())
-    {
+    if main_nodes(observation).all(|(_, facts)| facts.pod.is_none()) {
         return Situation::new(
             Phase::Hibernated,
             format!("spec.hibernated is true: {kept}"),

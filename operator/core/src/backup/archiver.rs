@@ -4,13 +4,11 @@ use std::cmp::Reverse;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use standby_api::NodeRole;
 use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason, Phase};
 
 use super::failure::{self, ARCHIVE_STORE};
 use super::{Inputs, Pass, State};
-use crate::model::role_in;
 use crate::resources::backup::{self, Task};
 use crate::spec::backup::Archive;
 
@@ -60,7 +58,7 @@ impl Inputs<'_> {
             .collect();
         // A base backup from a node with holes would lack old revisions.
         sources.sort_by_key(|(name, _)| {
-            let is_primary = role_in(observation.view(), name) == NodeRole::Primary;
+            let is_primary = observation.is_primary(name);
             (Reverse(is_primary), observation.has_holes(name))
         });
         sources

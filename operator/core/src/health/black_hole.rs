@@ -80,12 +80,7 @@ pub(crate) fn broken_links(observation: &Observation, name: &str) -> usize {
 pub(crate) fn reported_peers<'a>(observation: &'a Observation, name: &str) -> Vec<&'a str> {
     let mut peers = broken_peers(observation, name);
     if !is_at_fault(observation, name) {
-        let role = |name: &str| {
-            let is_primary = observation
-                .view()
-                .is_some_and(|view| view.primary.name == name);
-            (is_primary, observation.is_standby(name))
-        };
+        let role = |name: &str| (observation.is_primary(name), observation.is_standby(name));
         // Among equal roles, the later name comes second.
         let comes_first = |peer: &str| (role(peer), name) > (role(name), peer);
         peers.retain(|peer| comes_first(peer) && !is_at_fault(observation, peer));

@@ -8,8 +8,8 @@ use crate::model::{NodeReport, Observation};
 /// The latency of `node` in the primary's last report, which still ranks its successors after it
 /// has failed.
 pub(crate) fn latency(observation: &Observation, node: &NodeId) -> Option<Latency> {
-    let primary = observation.node(&observation.view()?.primary.name)?;
-    let mut latencies = primary.report.as_ref()?.latencies();
+    let primary = observation.last_report(&observation.view()?.primary.name)?;
+    let mut latencies = primary.latencies();
     latencies.find_map(|(other, latency)| (other == node).then_some(latency))
 }
 
@@ -21,10 +21,8 @@ pub(crate) fn is_slow(observation: &Observation, node: &NodeId) -> bool {
 
 /// Whether `node` last reported damaged files.
 pub(crate) fn is_damaged(observation: &Observation, node: &NodeId) -> bool {
-    let report = observation
-        .node(&node.name)
-        .and_then(|facts| facts.report.as_ref());
-    report
+    observation
+        .last_report(&node.name)
         .filter(|report| report.node == *node)
         .is_some_and(NodeReport::is_damaged)
 }

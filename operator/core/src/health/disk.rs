@@ -26,7 +26,7 @@ pub(crate) fn cannot_take_writes(observation: &Observation, name: &str) -> bool 
     }
     let primary = observation
         .view()
-        .and_then(|view| observation.node(&view.primary.name)?.report.as_ref());
+        .and_then(|view| observation.last_report(&view.primary.name));
     match (observation.live_by_name(name), primary) {
         (Some(report), Some(primary)) => report.lacks_space_unlike(primary).is_some(),
         _ => false,

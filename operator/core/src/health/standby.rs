@@ -59,6 +59,15 @@ pub(crate) fn evaluate(
     }
 }
 
+/// Whether the standby `node` has failed or is silent.
+pub(crate) fn is_lost(observation: &Observation, primary: &NodeReport, node: &NodeId) -> bool {
+    use StandbyHealth::{Failed, Silent};
+    matches!(
+        evaluate(observation, primary, node),
+        Failed { .. } | Silent { .. }
+    )
+}
+
 /// Evaluates a standby that the primary does not reach.
 fn evaluate_lost(
     observation: &Observation,

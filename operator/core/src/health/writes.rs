@@ -2,8 +2,7 @@
 
 use standby_core::Micros;
 
-use super::disk;
-use super::standby::{self, StandbyHealth};
+use super::{disk, standby};
 use crate::limits;
 use crate::model::{NodeReport, Observation};
 
@@ -34,13 +33,7 @@ pub(crate) fn obstacle(observation: &Observation) -> Option<Obstacle> {
     let (Some(view), Some(primary)) = (observation.view(), observation.live_primary()) else {
         return Some(Obstacle::Primary);
     };
-    let is_lost = |node| {
-        let health = standby::evaluate(observation, primary, node);
-        matches!(
-            health,
-            StandbyHealth::Failed { .. } | StandbyHealth::Silent { .. }
-        )
-    };
+    let is_lost = |node| standby::is_lost(observation, primary, node);
     // Every write waits briefly, so only a lasting stall counts.
     let threshold = Micros::from_millis(limits::SUSPICION_REPORTED_AFTER_MS);
     let waiting = primary.stall.as_ref().map(|stall| stall.waiting);

@@ -86,6 +86,11 @@ impl NodeFacts {
         self.report.as_ref().is_some_and(NodeReport::is_damaged)
     }
 
+    /// Whether the node's last report refused the view or its primary (V11).
+    pub(crate) fn refuses_view(&self) -> bool {
+        self.report.iter().any(|report| report.refuses_view)
+    }
+
     /// The pod, unless it is being deleted.
     #[must_use]
     pub fn active_pod(&self) -> Option<&PodFacts> {
@@ -360,6 +365,11 @@ impl Observation {
         self.node(name)?.pod.as_ref()
     }
 
+    /// The pod with this name, whether or not its node may take over.
+    pub(crate) fn any_pod(&self, name: &str) -> Option<&PodFacts> {
+        self.any_node(name)?.pod.as_ref()
+    }
+
     /// The PVC with this name, whether or not its node may take over.
     pub(crate) fn pvc(&self, name: &str) -> Option<&PvcFacts> {
         self.any_node(name)?.pvc.as_ref()
@@ -387,6 +397,11 @@ impl Observation {
         self.nodes.values().filter_map(NodeFacts::live)
     }
 
+    /// The last report of the pod `name`, even if it is now unreachable.
+    pub(crate) fn last_report(&self, name: &str) -> Option<&NodeReport> {
+        self.node(name)?.report.as_ref()
+    }
+
     /// The last report of every node, including nodes that are now unreachable.
     pub(crate) fn last_reports(&self) -> impl Iterator<Item = &NodeReport> {
         self.nodes
@@ -401,13 +416,18 @@ impl Observation {
 
     /// Whether the node `name` reported holes in its history.
     pub(crate) fn has_holes(&self, name: &str) -> bool {
-        let report = self.node(name).and_then(|facts| facts.report.as_ref());
+        let report = self.last_report(name);
         report.is_some_and(|report| report.has_holes)
     }
 
     /// Whether the administrator has fenced the node `name`.
     pub(crate) fn is_fenced(&self, name: &str) -> bool {
         self.cluster.requests.fences(name)
+    }
+
+    /// Whether the recorded view names the node `name` as the primary.
+    pub(crate) fn is_primary(&self, name: &str) -> bool {
+        self.view().is_some_and(|view| view.primary.name == name)
     }
 
     /// Whether the recorded view lists the node `name` as a synchronous standby.

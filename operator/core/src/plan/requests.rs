@@ -351,9 +351,7 @@ fn restart(observation: &Observation) -> Verdict {
         .restart
         .iter()
         .filter(|(name, uid)| {
-            let pod = observation
-                .any_node(name)
-                .and_then(|facts| facts.pod.as_ref());
+            let pod = observation.any_pod(name);
             pod.is_some_and(|pod| pod.uid == *uid)
         })
         .map(|(name, _)| name.as_str())

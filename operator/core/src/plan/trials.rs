@@ -264,9 +264,6 @@ fn may_block_writes(ctx: Context<'_>, name: &str, facts: &NodeFacts) -> bool {
 /// Whether the node has come as far as it can: the primary reaches it, or it runs and has no other
 /// primary to connect to.
 fn has_joined(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
-    let is_primary = observation
-        .view()
-        .is_some_and(|view| view.primary.name == name);
-    let has_no_other_primary = is_primary || observation.live_primary().is_none();
+    let has_no_other_primary = observation.is_primary(name) || observation.live_primary().is_none();
     primary_reaches(observation, name) || (facts.live().is_some() && has_no_other_primary)
 }

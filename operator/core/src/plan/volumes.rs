@@ -91,11 +91,7 @@ impl Planner<'_> {
             let message = format!("{name}: {problem}; its pod stays until other nodes are in sync");
             return self.plan.emit(EventReason::VolumeTerminating, message);
         }
-        let refuses_primary = facts
-            .report
-            .as_ref()
-            .is_some_and(|report| report.refuses_view);
-        if refuses_primary
+        if facts.refuses_view()
             && !pvc.lost
             && situation.phase != Phase::Healthy
             && facts.active_pod().is_some()

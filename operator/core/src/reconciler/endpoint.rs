@@ -46,10 +46,7 @@ impl Endpoint {
 /// A node as an endpoint, once for each address of its pod.
 #[must_use]
 pub fn endpoint_targets(observation: &Observation, name: &str) -> Vec<Target> {
-    let Some(pod) = observation
-        .any_node(name)
-        .and_then(|facts| facts.pod.as_ref())
-    else {
+    let Some(pod) = observation.any_pod(name) else {
         return Vec::new();
     };
     let target = |address| Target {

@@ -17,6 +17,7 @@ use super::fleet::stored_state;
 use super::round::Round;
 use crate::limits;
 use crate::model::{Aspect, GroupName, NodeFacts, Observation, PodFacts};
+use crate::rules::site::own_nodes;
 use crate::spec::policy::MayMove;
 use crate::status::fields::truncate_text;
 use crate::tracker::{Refusal, Writer};
@@ -256,11 +257,7 @@ impl Reconciler {
             return Some(refusal);
         }
         // The nodes of a replica cluster never take over, so they are checked like those of a group.
-        observation
-            .replicas
-            .iter()
-            .filter(|(name, _)| observation.cluster.group_name_of(name) == GroupName::Own)
-            .find_map(|(_, facts)| refusals.group_check(&facts.pod.as_ref()?.uid))
+        own_nodes(observation).find_map(|(_, facts)| refusals.group_check(&facts.pod.as_ref()?.uid))
     }
 
     /// The next state of a cluster that is `Ready` with the new image.

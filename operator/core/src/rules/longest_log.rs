@@ -59,9 +59,7 @@ pub(super) fn fenced_node_ahead<'a>(
         return None;
     }
     let was_ahead = |node: &&NodeId| {
-        let last_report = observation
-            .node(&node.name)
-            .and_then(|facts| facts.report.as_ref());
+        let last_report = observation.last_report(&node.name);
         last_report.is_some_and(|report| report.node == **node && is_ahead(report, candidate))
     };
     view.complete

@@ -1,6 +1,6 @@
 //! Which nodes the Services `NAME-ha` and `NAME-nodes` lead to.
 
-use super::site::own_nodes;
+use super::site::main_nodes;
 use crate::health::{is_unfit, may_read};
 use crate::model::{NodeFacts, Observation};
 use crate::tracker::Tracker;
@@ -65,8 +65,8 @@ pub fn draining_forwarders<'a>(observation: &'a Observation, ready: &[&str]) -> 
 #[must_use]
 pub fn named_nodes(observation: &Observation) -> Vec<&str> {
     let has_pod = |facts: &NodeFacts| facts.pod.as_ref().is_some_and(|pod| !pod.finished);
-    let all = observation.nodes.iter().chain(own_nodes(observation));
-    all.filter(|(_, facts)| has_pod(facts))
+    main_nodes(observation)
+        .filter(|(_, facts)| has_pod(facts))
         .map(|(name, _)| name.as_str())
         .collect()
 }

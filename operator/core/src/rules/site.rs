@@ -46,6 +46,11 @@ pub(crate) fn own_nodes(observation: &Observation) -> impl Iterator<Item = (&Str
     nodes.filter(|(name, _)| observation.cluster.group_name_of(name) == GroupName::Own)
 }
 
+/// The candidates, followed by [`own_nodes`].
+pub(crate) fn main_nodes(observation: &Observation) -> impl Iterator<Item = (&String, &NodeFacts)> {
+    observation.nodes.iter().chain(own_nodes(observation))
+}
+
 fn own_reports(observation: &Observation) -> impl Iterator<Item = &NodeReport> {
     own_nodes(observation)
         .filter_map(|(_, facts)| facts.report.as_ref())
@@ -159,12 +164,7 @@ pub(crate) fn check_token(observation: &Observation, token: &Token) -> Result<Pr
         let why = format!("the history has continued after epoch {}", token.epoch);
         return Err(Blocked::Expired(why));
     }
-    let own_name = cluster
-        .sites
-        .replica_of
-        .as_ref()
-        .map(|upstream| &upstream.site);
-    if is_own || own_name != Some(&token.site) {
+    if is_own || cluster.sites.own_name() != Some(token.site.as_str()) {
         let why = format!("only site {} may use the token", token.site);
         return Err(Blocked::Refused(why));
     }
@@ -221,13 +221,7 @@ pub(crate) fn check_forced(
     check_history_capacity(observation, 1 + usize::from(inherited.is_some()))
         .map_err(Blocked::Refused)?;
     let sites = &observation.cluster.sites;
-    let epoch = forced_epoch(
-        above,
-        sites
-            .replica_of
-            .as_ref()
-            .map_or("", |upstream| &upstream.site),
-    );
+    let epoch = forced_epoch(above, sites.own_name().unwrap_or_default());
     let loss = DataLoss {
         epoch: saturating_i64(epoch.0),
         node: primary.node.name.clone(),

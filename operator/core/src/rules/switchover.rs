@@ -245,13 +245,7 @@ pub(crate) fn readiness(
         return Readiness::Blocked(why);
     }
     // The primary could not drain to a failed standby, and dropping that one is quick.
-    let has_failed = |node: &&NodeId| {
-        let health = standby::evaluate(observation, primary, node);
-        matches!(
-            health,
-            StandbyHealth::Failed { .. } | StandbyHealth::Silent { .. }
-        )
-    };
+    let has_failed = |node: &&NodeId| standby::is_lost(observation, primary, node);
     if view.synchronous.len() > 1
         && let Some(node) = view.synchronous.iter().find(has_failed)
     {

@@ -64,6 +64,11 @@ impl Sites {
         }
     }
 
+    /// This site's name in the feed of the site that it follows.
+    pub(crate) fn own_name(&self) -> Option<&str> {
+        Some(&self.replica_of.as_ref()?.site)
+    }
+
     /// The sites that may subscribe to the feed.
     #[must_use]
     pub fn listed(&self) -> &[FeedSite] {

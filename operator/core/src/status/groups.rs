@@ -54,8 +54,7 @@ pub(super) fn row(inputs: Inputs<'_>, group: &GroupPlan) -> GroupStatus {
 }
 
 fn node_row(inputs: Inputs<'_>, member: &Member) -> GroupNodeStatus {
-    let facts = inputs.observation.any_node(&member.name);
-    let pod = facts.and_then(|facts| facts.pod.as_ref());
+    let pod = inputs.observation.any_pod(&member.name);
     GroupNodeStatus {
         name: member.name.clone(),
         host: pod.and_then(|pod| pod.host.clone()),

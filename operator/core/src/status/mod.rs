@@ -40,7 +40,7 @@ pub(crate) use self::requests::stored_row;
 pub(crate) use crate::model::problem::{Aspect, Problems, State};
 use crate::model::{Moment, Observation, problem};
 use crate::plan::Plan;
-use crate::rules::site::own_nodes;
+use crate::rules::site::main_nodes;
 use crate::tracker::Tracker;
 
 /// Builds the current status. `spec_error` explains why the spec is invalid, if it is, and
@@ -82,11 +82,8 @@ pub(crate) fn build(
         ),
         None => (cluster.wanted.len() - unhealthy.len(), cluster.wanted.len()),
     };
-    let pods = observation
-        .nodes
-        .values()
-        .chain(own_nodes(observation).map(|(_, facts)| facts))
-        .filter(|facts| facts.pod.is_some())
+    let pods = main_nodes(observation)
+        .filter(|(_, facts)| facts.pod.is_some())
         .count();
     let synchronous: Vec<String> = view
         .into_iter()

@@ -25,8 +25,7 @@ impl Holder {
     /// primary role for every epoch in which it had it.
     fn has_stopped(&self, observation: &Observation) -> bool {
         observation
-            .node(&self.node.name)
-            .and_then(|facts| facts.report.as_ref())
+            .last_report(&self.node.name)
             .filter(|report| report.node == self.node && report.pod_uid == self.pod_uid)
             .is_some_and(|report| {
                 let demoted = matches!(report.role, NodeRole::SteppedDown | NodeRole::Follower);

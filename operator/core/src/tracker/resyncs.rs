@@ -61,9 +61,7 @@ impl Resyncs {
     pub(super) fn observe(&mut self, observation: &Observation, now: Micros) {
         self.finished.clear();
         self.runs.retain(|name, run| {
-            let report = observation
-                .node(name)
-                .and_then(|facts| facts.report.as_ref());
+            let report = observation.last_report(name);
             report.is_some_and(|report| report.run == run.id)
         });
         let primary = observation.live_primary();

@@ -88,10 +88,6 @@ fn is_dispensable(
     });
     // Only a running pod can report that its volume must be kept (V11), or preserve a volume whose
     // PVC is deleted.
-    let refuses_primary = facts
-        .report
-        .as_ref()
-        .is_some_and(|report| report.refuses_view);
-    let protects_volume = refuses_primary || facts.is_losing_volume();
+    let protects_volume = facts.refuses_view() || facts.is_losing_volume();
     is_scheduled && !is_needed && !is_standby_target && !protects_volume
 }

@@ -67,13 +67,8 @@ fn promote(observation: &Observation, situation: &Situation, token: &Token) -> V
     if observation.cluster.sites.is_replica() {
         return in_replica(situation, site::check_token(observation, token));
     }
-    let own_name = observation
-        .cluster
-        .sites
-        .replica_of
-        .as_ref()
-        .map(|upstream| &upstream.site);
-    let was_used = own_name.is_none_or(|name| *name == token.site)
+    let own_name = observation.cluster.sites.own_name();
+    let was_used = own_name.is_none_or(|name| name == token.site)
         && observation
             .view()
             .is_some_and(|view| view.cluster_id == token.cluster_id && view.epoch > token.epoch);

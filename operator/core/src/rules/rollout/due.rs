@@ -120,9 +120,7 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     // The spec that would end the primary's shortage has failed on it, but may work on its standby.
     let stays_full = cause == Cause::Outdated
         && matches!(hold, Some(Hold::RolledBack(Some(_))))
-        && observation
-            .view()
-            .is_some_and(|view| view.primary.name == name)
+        && observation.is_primary(name)
         && space::writes_await_update(observation);
     let role_only = stays_on_host || stays_full;
     let fallback = trial::fallback(observation, name).filter(|_| outdated);

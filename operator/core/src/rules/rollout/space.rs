@@ -18,7 +18,7 @@ pub(super) fn low_limit(reason: Reason, shortage: &str) -> Problem {
 
 /// The limits of the spec that the pod `name` was built from, if that is an earlier one that is known.
 fn old_limits<'a>(observation: &'a Observation, name: &str) -> Option<&'a Limits> {
-    let pod = observation.any_node(name)?.pod.as_ref()?;
+    let pod = observation.any_pod(name)?;
     let desired = observation.cluster.desired_for(name);
     desired.earlier_limits.get(pod.built_from.as_ref()?)
 }
