@@ -12,8 +12,7 @@ impl Planner<'_> {
     /// A follower that stays behind wakes nothing.
     pub(super) fn watch_forwarders(&mut self) {
         if self.ctx.tracker.forwarders.suspects_any() {
-            let limit = Micros::from_millis(limits::FORWARDER_DETACHED_MS);
-            self.plan.requeue_within(limit);
+            self.plan.poll(limits::FORWARDER_DETACHED_MS);
         }
     }
 
@@ -46,9 +45,7 @@ impl Planner<'_> {
             return;
         }
         if tracker.old_primary_is_forwarding(observation, now) {
-            return self
-                .plan
-                .requeue_within(Micros::from_millis(limits::REPLAN_MIN_MS));
+            return self.plan.poll(limits::REPLAN_MIN_MS);
         }
         let node = view.primary.name.clone();
         if let Some(address) = observation.pod(&node).and_then(|pod| pod.ip.clone()) {

@@ -64,8 +64,7 @@ impl Planner<'_> {
                 "spec.hibernated is true".clone_into(&mut planned.why);
             }
             self.plan.groups.push(planned);
-            self.plan
-                .requeue_within(Micros::from_millis(limits::GROUP_REPLAN_MS));
+            self.plan.poll(limits::GROUP_REPLAN_MS);
         }
     }
 
@@ -118,8 +117,7 @@ impl Planner<'_> {
                 .iter()
                 .any(|member| member.serving && !member.reachable)
         {
-            self.plan
-                .requeue_within(Micros::from_millis(limits::MEMBER_SILENT_POLL_MS));
+            self.plan.poll(limits::MEMBER_SILENT_POLL_MS);
         }
         let is_cut_off = is_partitioned || group.state == GroupReason::Disconnected;
         // A new node is disconnected for a moment, until its sources open their feed ports.

@@ -1,7 +1,6 @@
 //! Expands volumes: to `storage.size`, and toward `storage.maxSize` as they fill.
 
 use standby_api::reasons::{ConditionReason, EventReason};
-use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
@@ -108,8 +107,7 @@ impl Planner<'_> {
         let size = pvc.requested_bytes.max(pvc.capacity_bytes);
         let (percent, resource) = usage(report);
         if percent > 50 && size < max && is_expandable {
-            self.plan
-                .requeue_within(Micros::from_millis(limits::GROW_POLL_MS));
+            self.plan.poll(limits::GROW_POLL_MS);
         }
         if percent < limits::GROW_AT_PERCENT || !self.wait_since(since, limits::GROW_SETTLE_MS) {
             return;

@@ -145,6 +145,11 @@ impl Plan {
         self.requeue_after = self.requeue_after.min(delay);
     }
 
+    /// Like [`Self::requeue_within`], for one of the [`limits`].
+    pub(super) fn poll(&mut self, interval_ms: u64) {
+        self.requeue_within(Micros::from_millis(interval_ms));
+    }
+
     /// Returns whether `elapsed` has reached `limit`. If it has not, requeues for the time when it
     /// will.
     pub(super) fn wait_for(&mut self, elapsed: Micros, limit: Micros) -> bool {

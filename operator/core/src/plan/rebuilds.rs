@@ -2,7 +2,6 @@
 //! class. This only deletes one PVC; the node is then rebuilt like any other whose PVC was deleted.
 
 use standby_api::reasons::{ConditionReason as Reason, EventReason, GroupReason, Phase};
-use standby_core::Micros;
 
 use super::planner::Planner;
 use crate::limits;
@@ -33,8 +32,7 @@ impl Planner<'_> {
         if let Some(token) = &observation.cluster.requests.scrub
             && scrubs.any(|scrub| scrub.pass.is_some() && !scrub.has_answered(token))
         {
-            self.plan
-                .requeue_within(Micros::from_millis(limits::SCRUB_POLL_MS));
+            self.plan.poll(limits::SCRUB_POLL_MS);
         }
         self.rebuild_damaged_nodes();
         self.evacuate_expiring_hosts();

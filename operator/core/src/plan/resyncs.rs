@@ -22,8 +22,7 @@ impl Planner<'_> {
             let progress = resync.describe(report);
             let is_linked = report.link.is_some_and(|link| link.state == LinkState::Up);
             if is_linked || primary_reaches(observation, name) {
-                self.plan
-                    .requeue_within(Micros::from_millis(limits::RESYNC_POLL_MS));
+                self.plan.poll(limits::RESYNC_POLL_MS);
                 if self.ctx.now.since(resync.since) >= threshold {
                     self.plan
                         .emit(EventReason::Resyncing, format!("{name} {progress}"));

@@ -2,7 +2,7 @@
 //! replica group.
 
 use standby_api::reasons::{EventReason, Phase};
-use standby_core::{Micros, View};
+use standby_core::View;
 
 use super::planner::Planner;
 use crate::assess::SiteStep;
@@ -35,8 +35,7 @@ impl Planner<'_> {
                 // A command needs a push, and the drain does not always change the report.
                 self.push_recorded_view(view);
                 self.step_down(view);
-                self.plan
-                    .requeue_within(Micros::from_millis(limits::REPLAN_MIN_MS));
+                self.plan.poll(limits::REPLAN_MIN_MS);
             }
             (SiteStep::Close(closure), Some(view)) => self.close_view(view, closure),
             (_, None) => {}
@@ -83,8 +82,7 @@ impl Planner<'_> {
             return;
         }
         // Lag and certificates change without a significant report.
-        self.plan
-            .requeue_within(Micros::from_millis(limits::GROUP_REPLAN_MS));
+        self.plan.poll(limits::GROUP_REPLAN_MS);
         for warning in site::expiring_certificates(observation) {
             self.plan
                 .emit(EventReason::SiteCertificateExpiring, warning);

@@ -1,7 +1,5 @@
 //! Lists the slow nodes, and what the operator does about each.
 
-use standby_core::Micros;
-
 use super::planner::Planner;
 use crate::health::black_hole;
 use crate::limits;
@@ -63,8 +61,7 @@ impl Planner<'_> {
                 outlook,
             });
             if view.complete.contains(node) {
-                self.plan
-                    .requeue_within(Micros::from_millis(limits::SLOW_POLL_MS));
+                self.plan.poll(limits::SLOW_POLL_MS);
             }
         }
     }
