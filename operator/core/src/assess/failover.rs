@@ -8,7 +8,7 @@ use super::situation::Situation;
 use crate::health::connectivity::{follower_reaching_primary, unreachable_reason};
 use crate::health::primary::{self, Failure, is_suspicion};
 use crate::limits;
-use crate::model::{NodeFacts, Observation, PvcFacts, Shortage};
+use crate::model::{NodeFacts, Observation, PvcFacts, Shortage, join_names};
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::data_loss::{self, ApprovedLoss};
 use crate::rules::{Context, longest_log, slow_nodes, switchover, takeover_grace};
@@ -245,15 +245,10 @@ fn without_promotion(ctx: Context<'_>, view: &View, best: Option<&NodeId>, why: 
         let why = format!("{why}; a node that has every acknowledged write is starting");
         return Situation::new(Phase::Starting, why);
     }
-    let names: Vec<&str> = view
-        .complete
-        .iter()
-        .map(|node| node.name.as_str())
-        .collect();
     let why = format!(
         "{why}; no node can be promoted: only {} have every acknowledged write, and none of them \
          can take over now",
-        names.join(", ")
+        join_names(&view.complete, ", ")
     );
     Situation::new(Phase::FailoverBlocked, why)
 }

@@ -8,7 +8,7 @@ use super::situation::Situation;
 use super::standby_targets;
 use crate::health::standby::{self, StandbyHealth};
 use crate::limits;
-use crate::model::{NodeReport, NodeRole, Observation};
+use crate::model::{NodeReport, NodeRole, Observation, join_names};
 use crate::rules::switchover::{self, Readiness, Trigger};
 use crate::rules::sync_standby::{self, Swap};
 use crate::rules::{Context, rollout, slow_nodes};
@@ -202,15 +202,10 @@ fn assess_standbys(observation: &Observation, view: &View, primary: &NodeReport)
             ..Situation::new(Phase::ReplacingSynchronous, reasons.join("; "))
         }
     } else {
-        let names: Vec<&str> = view
-            .synchronous
-            .iter()
-            .map(|node| node.name.as_str())
-            .collect();
         let mut why = format!(
             "{} replicates synchronously to {}",
             view.primary.name,
-            names.join(", ")
+            join_names(&view.synchronous, ", ")
         );
         if let Some(suspicion) = &suspicion {
             why = format!("{why}; {suspicion}");

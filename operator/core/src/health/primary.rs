@@ -7,7 +7,7 @@ use super::connectivity::{describe_link, follower_reaching_primary, link_lost, p
 use super::disk;
 use super::eligibility::{Obstacle, could_lead};
 use crate::limits;
-use crate::model::{NodeReport, NodeRole, Observation, Stream};
+use crate::model::{NodeReport, NodeRole, Observation, Stream, join_names};
 
 /// A failure of the primary.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -267,12 +267,8 @@ fn isolated_from_followers(
     if goes_alone || reaches_a_follower || !has_successor || witnesses.len() < 2 {
         return None;
     }
-    let names: Vec<&str> = witnesses
-        .iter()
-        .map(|witness| witness.node.name.as_str())
-        .collect();
     let name = &report.node.name;
-    let names = names.join(" and ");
+    let names = join_names(witnesses.iter().map(|witness| &witness.node), " and ");
     Some(format!(
         "{name} reaches no other node, and {names} have lost it"
     ))

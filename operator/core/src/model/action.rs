@@ -6,7 +6,7 @@ use std::fmt;
 use standby_core::{Epoch, NodeId, View};
 
 use super::kubernetes::{PodFacts, PvcFacts};
-use super::observation::Observation;
+use super::observation::{Observation, join_names};
 use super::precondition::Precondition;
 use crate::spec::last_healthy::Revision;
 
@@ -247,10 +247,7 @@ impl Action {
 
 impl fmt::Display for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names = |nodes: &BTreeSet<NodeId>| {
-            let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-            names.join(", ")
-        };
+        let names = |nodes: &BTreeSet<NodeId>| join_names(nodes, ", ");
         match self {
             Self::RecordView { next, .. } => {
                 write!(f, "record {next} complete [{}]", names(&next.complete))

@@ -31,6 +31,7 @@ pub use feed::{FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
 pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
+pub(crate) use observation::join_names;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::PhaseExt;
 pub use precondition::{Precondition, Recovery, SitePromotion, check_record};

@@ -184,6 +184,15 @@ pub struct Observation {
     pub replicas: BTreeMap<String, NodeFacts>,
 }
 
+/// The pod names of `nodes`, for a message.
+pub(crate) fn join_names<'a>(
+    nodes: impl IntoIterator<Item = &'a NodeId>,
+    separator: &str,
+) -> String {
+    let names: Vec<&str> = nodes.into_iter().map(|node| node.name.as_str()).collect();
+    names.join(separator)
+}
+
 /// The role that `view` assigns to the node `name`.
 #[must_use]
 pub fn role_in(view: Option<&View>, name: &str) -> standby_api::NodeRole {

@@ -11,7 +11,7 @@ use crate::health::degraded::is_damaged;
 use crate::health::disk;
 use crate::health::standby::{self, StandbyHealth};
 use crate::limits;
-use crate::model::{Event, NodeFacts, NodeReport, Precondition};
+use crate::model::{Event, NodeFacts, NodeReport, Precondition, join_names};
 use crate::rules::sync_standby;
 
 impl Planner<'_> {
@@ -33,13 +33,12 @@ impl Planner<'_> {
         if self.awaits_better_standbys(primary, &chosen, &targets) {
             return;
         }
-        let names: Vec<&str> = chosen.iter().map(|node| node.name.as_str()).collect();
-        let (verb, plural) = if names.len() == 1 {
+        let (verb, plural) = if chosen.len() == 1 {
             ("is", "")
         } else {
             ("are", "s")
         };
-        let subject = format!("{} {verb}", names.join(" and "));
+        let subject = format!("{} {verb}", join_names(&chosen, " and "));
         let why = format!("{} reports that {subject} in sync", primary.node.name);
         let message = format!("{subject} the synchronous standby{plural}: {why}");
         self.plan.emit(EventReason::Synchronous, message);

@@ -13,7 +13,7 @@ use crate::health::eligibility::{Obstacle, could_lead};
 use crate::health::standby::blocks_writes_for;
 use crate::health::{black_hole, disk};
 use crate::limits;
-use crate::model::{GroupName, NodeReport, Observation, RoleCount};
+use crate::model::{GroupName, NodeReport, Observation, RoleCount, join_names};
 
 /// The criteria for choosing a standby, most important first. Lower is better.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -204,8 +204,7 @@ pub(crate) fn swap_for_better_standby(ctx: Context<'_>, view: &View) -> Option<S
             .filter(|new| drawbacks(new) < drawbacks(old))?;
         let advantage = if drawbacks(&new).0 < drawbacks(old).0 {
             let others = view.complete.iter().filter(|node| *node != old);
-            let names: Vec<&str> = others.map(|node| node.name.as_str()).collect();
-            format!("is better isolated from {}", names.join(" and "))
+            format!("is better isolated from {}", join_names(others, " and "))
         } else {
             "has a fuller history".to_owned()
         };
