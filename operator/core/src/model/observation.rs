@@ -15,9 +15,10 @@ use super::scrub_report::ScrubReport;
 use crate::limits;
 
 /// The state of the view object in the API server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Recorded {
     /// The object has not been read yet, or the API server is not responding.
+    #[default]
     Unknown,
     /// The object does not exist.
     Absent,
@@ -83,6 +84,11 @@ impl NodeFacts {
     /// Whether the node's last report named damaged files.
     pub(crate) fn is_damaged(&self) -> bool {
         self.report.as_ref().is_some_and(NodeReport::is_damaged)
+    }
+
+    /// Whether the node's last report refused the view or its primary (V11).
+    pub(crate) fn refuses_view(&self) -> bool {
+        self.report.iter().any(|report| report.refuses_view)
     }
 
     /// The pod, unless it is being deleted.
@@ -176,6 +182,15 @@ pub struct Observation {
     pub nodes: BTreeMap<String, NodeFacts>,
     /// Every existing node that never takes over, by pod name (V12).
     pub replicas: BTreeMap<String, NodeFacts>,
+}
+
+/// The pod names of `nodes`, for a message.
+pub(crate) fn join_names<'a>(
+    nodes: impl IntoIterator<Item = &'a NodeId>,
+    separator: &str,
+) -> String {
+    let names: Vec<&str> = nodes.into_iter().map(|node| node.name.as_str()).collect();
+    names.join(separator)
 }
 
 /// The role that `view` assigns to the node `name`.
@@ -359,6 +374,11 @@ impl Observation {
         self.node(name)?.pod.as_ref()
     }
 
+    /// The pod with this name, whether or not its node may take over.
+    pub(crate) fn any_pod(&self, name: &str) -> Option<&PodFacts> {
+        self.any_node(name)?.pod.as_ref()
+    }
+
     /// The PVC with this name, whether or not its node may take over.
     pub(crate) fn pvc(&self, name: &str) -> Option<&PvcFacts> {
         self.any_node(name)?.pvc.as_ref()
@@ -386,6 +406,11 @@ impl Observation {
         self.nodes.values().filter_map(NodeFacts::live)
     }
 
+    /// The last report of the pod `name`, even if it is now unreachable.
+    pub(crate) fn last_report(&self, name: &str) -> Option<&NodeReport> {
+        self.node(name)?.report.as_ref()
+    }
+
     /// The last report of every node, including nodes that are now unreachable.
     pub(crate) fn last_reports(&self) -> impl Iterator<Item = &NodeReport> {
         self.nodes
@@ -400,13 +425,18 @@ impl Observation {
 
     /// Whether the node `name` reported holes in its history.
     pub(crate) fn has_holes(&self, name: &str) -> bool {
-        let report = self.node(name).and_then(|facts| facts.report.as_ref());
+        let report = self.last_report(name);
         report.is_some_and(|report| report.has_holes)
     }
 
     /// Whether the administrator has fenced the node `name`.
     pub(crate) fn is_fenced(&self, name: &str) -> bool {
         self.cluster.requests.fences(name)
+    }
+
+    /// Whether the recorded view names the node `name` as the primary.
+    pub(crate) fn is_primary(&self, name: &str) -> bool {
+        self.view().is_some_and(|view| view.primary.name == name)
     }
 
     /// Whether the recorded view lists the node `name` as a synchronous standby.

@@ -64,6 +64,11 @@ impl Sites {
         }
     }
 
+    /// This site's name in the feed of the site that it follows.
+    pub(crate) fn own_name(&self) -> Option<&str> {
+        Some(&self.replica_of.as_ref()?.site)
+    }
+
     /// The sites that may subscribe to the feed.
     #[must_use]
     pub fn listed(&self) -> &[FeedSite] {
@@ -81,12 +86,7 @@ impl Sites {
 pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
     let mut expect = |is_valid: bool, field, expected, given: &String| {
         if !is_valid {
-            let given = given.clone();
-            errors.push(Invalid::Form {
-                field,
-                expected,
-                given,
-            });
+            errors.push(Invalid::form(field, expected, given));
         }
     };
     if let Some(feed) = &spec.feed {
