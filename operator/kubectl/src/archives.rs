@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::cli::Backups;
 use crate::client::{ApiCall, ApiClient, items};
-use crate::cluster::{backup_spec, condition, full_name};
+use crate::cluster::{backup_spec, condition, full_name, refused};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{ARCHIVES_MS, ms};
@@ -103,20 +103,17 @@ fn check_is_unused(
         let has_base = (status.backup.iter()).any(|backup| !backup.bases.is_empty());
         is_restoring || is_source && cluster.spec.backup.is_some() && !has_base
     };
-    let (why, suggestion) = if owned.iter().copied().any(is_archive) {
+    if owned.iter().copied().any(is_archive) {
         let why = format!("{archive} belongs to a cluster, or to its retained PVCs");
-        (why, "--unowned lists the archives that can be deleted")
-    } else if let Some(cluster) = clusters.iter().find(may_need_it) {
+        let suggestion = "--unowned lists the archives that can be deleted";
+        return Err(refused(why, suggestion));
+    }
+    if let Some(cluster) = clusters.iter().find(may_need_it) {
         let why = format!("{} may still need {archive}", full_name(cluster));
-        (
-            why,
-            "wait until that cluster has started and has its own backup",
-        )
-    } else {
-        return Ok(());
-    };
-    let suggestion = Some(suggestion.to_owned());
-    Err(Error::Refused { why, suggestion })
+        let suggestion = "wait until that cluster has started and has its own backup";
+        return Err(refused(why, suggestion));
+    }
+    Ok(())
 }
 
 /// The archiver's flags for its store, with the URL of the namespace in place of the cluster's.

@@ -89,6 +89,12 @@ pub(crate) fn refused(why: String, suggestion: impl Into<String>) -> Error {
     Error::Refused { why, suggestion }
 }
 
+/// A refusal that has nothing to suggest.
+pub(crate) fn declined(why: impl Into<String>) -> Error {
+    let (why, suggestion) = (why.into(), None);
+    Error::Refused { why, suggestion }
+}
+
 /// The refusal of a verb that needs the primary.
 pub(crate) fn no_primary(cluster: &StandbyCluster) -> Error {
     let why = format!("{} has no running primary", full_name(cluster));

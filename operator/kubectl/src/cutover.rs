@@ -9,9 +9,10 @@ use jiff::Timestamp;
 use serde::Serialize;
 use standby_api::migration::{CutoverStep, MirrorPhase, MirrorStatus};
 
-use self::steps::{Steps, refused};
+use self::steps::Steps;
 use crate::cli::Cutover;
 use crate::client::ApiClient;
+use crate::cluster::declined;
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::output::quoted;
@@ -79,7 +80,7 @@ pub async fn perform(
     } else if args.accept_data_loss {
         tokio::select! {
             biased;
-            () = interrupt => return Err(refused(FORCE_INTERRUPTED)),
+            () = interrupt => return Err(declined(FORCE_INTERRUPTED)),
             result = Box::pin(force(&mut steps, args, confirm)) => result?,
         }
     } else if args.dry_run {
@@ -87,7 +88,7 @@ pub async fn perform(
     } else {
         let result = tokio::select! {
             biased;
-            () = interrupt => Err(refused("the cutover was interrupted")),
+            () = interrupt => Err(declined("the cutover was interrupted")),
             result = Box::pin(advance(&mut steps, args, confirm)) => result,
         };
         match result {
@@ -116,7 +117,7 @@ async fn advance(
         ))
         .await
         {
-            return Err(refused(
+            return Err(declined(
                 "the cutover was not confirmed, and etcd is unchanged",
             ));
         }
@@ -137,7 +138,7 @@ async fn advance(
         ))
         .await
         {
-            return Err(refused("the last step was not confirmed"));
+            return Err(declined("the last step was not confirmed"));
         }
     }
     steps.take(finish).await
@@ -151,7 +152,7 @@ async fn force(
     check_confirmation(steps.cluster(), args.confirm.as_deref().unwrap_or_default())?;
     let question = force_question(&steps.mirror().cloned().unwrap_or_default());
     if !args.yes && !confirm(&question).await {
-        return Err(refused("the forced cutover was not confirmed"));
+        return Err(declined("the forced cutover was not confirmed"));
     }
     steps.take(CutoverStep::Force).await
 }

@@ -20,7 +20,7 @@ use standby_diagnosis::usage::Usage;
 use self::nodes::Nodes;
 use crate::cli;
 use crate::client::{ApiCall, ApiClient, with_timeout};
-use crate::cluster::{full_name, members};
+use crate::cluster::{full_name, members, refused};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{ACTIVITY_WINDOW, API_CALL_MS, CLIENTS_NAMED_MAX};
@@ -95,10 +95,8 @@ fn nodes_of(cluster: &StandbyCluster) -> Result<Vec<String>> {
         }));
     }
     if nodes.is_empty() {
-        return Err(Error::Refused {
-            why: format!("{} has no running node", full_name(cluster)),
-            suggestion: Some("`kubectl standby status` shows why".into()),
-        });
+        let why = format!("{} has no running node", full_name(cluster));
+        return Err(refused(why, "`kubectl standby status` shows why"));
     }
     nodes.sort_unstable();
     let mut names: Vec<String> = Vec::new();

@@ -25,7 +25,7 @@ use self::route::Route;
 use self::scratch::Scratch;
 use crate::cli::Rewind;
 use crate::client::ApiClient;
-use crate::cluster::{condition, full_name};
+use crate::cluster::{condition, declined, full_name, refused};
 use crate::connect::login;
 use crate::diagnosis::activity;
 use crate::document::Header;
@@ -173,10 +173,9 @@ fn check_restored(copy: &StandbyCluster) -> Result<()> {
         Some(restored) => format!("{}: {}", restored.reason, restored.message),
         None => "its restore has not been reported".to_owned(),
     };
-    Err(Error::Refused {
-        why: format!("--from {} is not restored: {why}", full_name(copy)),
-        suggestion: Some("wait for its restore, or restore a copy under a new name".to_owned()),
-    })
+    let why = format!("--from {} is not restored: {why}", full_name(copy));
+    let suggestion = "wait for its restore, or restore a copy under a new name";
+    Err(refused(why, suggestion))
 }
 
 /// Runs `work`, or fails with `message` when a signal arrives. Dropping `work` then removes its
@@ -298,8 +297,7 @@ impl<'a> Run<'a> {
         etcd.skips_conflicts = self.args.skip_conflicts;
         let mut obstacle = Box::pin(self.other_clients(login)).await?;
         if let Some(why) = obstacle.take_if(|_| self.args.apply) {
-            let suggestion = None;
-            return Err(Error::Refused { why, suggestion });
+            return Err(declined(why));
         }
         let plan = self.plan(&mut etcd).await?;
         let file_to_apply = plan.file().map(Path::to_owned);

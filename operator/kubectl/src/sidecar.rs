@@ -11,8 +11,8 @@ use standby_api::{Client, StandbyCluster, StandbyView, addresses, names};
 
 use crate::cli::{Format, Sidecar};
 use crate::client::{ApiCall, ApiClient, with_timeout};
-use crate::cluster::full_name;
-use crate::error::{Error, Result};
+use crate::cluster::{full_name, refused};
+use crate::error::Result;
 use crate::limits::{
     API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS,
     SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS, SIDECAR_PROBE_PORT,
@@ -151,9 +151,9 @@ async fn node_container(
         let node = containers.find(|container| container.name == "node")?;
         Some((node, spec.image_pull_secrets.unwrap_or_default()))
     });
-    found.ok_or_else(|| Error::Refused {
-        why: format!("{} has no pod to take the image from", full_name(cluster)),
-        suggestion: Some("try again once the cluster runs".to_owned()),
+    found.ok_or_else(|| {
+        let why = format!("{} has no pod to take the image from", full_name(cluster));
+        refused(why, "try again once the cluster runs")
     })
 }
 

@@ -21,7 +21,7 @@ use tokio_rustls::TlsConnector;
 use crate::cli::TransferArgs;
 use crate::client::ApiClient;
 use crate::client::forward::Forward;
-use crate::cluster::{full_name, no_primary, replica_status};
+use crate::cluster::{declined, full_name, no_primary, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{PORT_FORWARD_MS, ms};
@@ -134,11 +134,7 @@ impl Target {
         let cluster = api.find(Some(name)).await?;
         let name = full_name(&cluster);
         if cluster.spec.interface != Interface::Zeo {
-            let why = format!("{name} does not have interface: Zeo");
-            return Err(Error::Refused {
-                why,
-                suggestion: None,
-            });
+            return Err(declined(format!("{name} does not have interface: Zeo")));
         }
         let (pod, port) = endpoint(&cluster, read_only).ok_or_else(|| no_primary(&cluster))?;
         Self::at(api, cluster, pod, port, read_only).await

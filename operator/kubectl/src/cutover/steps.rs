@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cli::Cutover;
 use crate::client::ApiClient;
-use crate::cluster::{condition, full_name};
+use crate::cluster::{condition, declined, full_name};
 use crate::error::{Error, Result};
 use crate::limits::{CUTOVER_ABORT_MS, CUTOVER_POLL_MS, WRITE_ATTEMPTS, ms};
 use crate::progress::ProgressLine;
@@ -39,7 +39,7 @@ impl<'a> Steps<'a> {
             freeze: None,
         };
         if steps.source().is_none() {
-            return Err(refused(format!(
+            return Err(declined(format!(
                 "{name} does not set spec.bootstrap.etcd.follow"
             )));
         }
@@ -47,7 +47,7 @@ impl<'a> Steps<'a> {
             let status = steps.cluster.status.as_ref();
             let restored = status.and_then(|status| condition(status, CONDITION_RESTORED));
             let why = restored.map_or("it is starting", |restored| &restored.message);
-            return Err(refused(format!("{name} is not following etcd: {why}")));
+            return Err(declined(format!("{name} is not following etcd: {why}")));
         }
         steps.freeze = steps.active_freeze().filter(|_| !args.dry_run);
         Ok(steps)
@@ -136,7 +136,7 @@ impl<'a> Steps<'a> {
             sleep(ms(CUTOVER_POLL_MS)).await;
             Box::pin(self.refresh()).await?;
             if self.request().as_ref() != Some(&request) {
-                return Err(refused("another request has replaced this one"));
+                return Err(declined("another request has replaced this one"));
             }
             let last = match self.row(&request).cloned() {
                 None => "waiting for the operator".to_owned(),
@@ -174,7 +174,7 @@ impl<'a> Steps<'a> {
                 .active_freeze()
                 .is_some_and(|token| Some(token) != self.freeze)
             {
-                return Err(refused("a cutover is in progress: finish or abort it"));
+                return Err(declined("a cutover is in progress: finish or abort it"));
             }
             let patch = json!({"metadata": {
                 "annotations": {ANNOTATION_CUTOVER: request.to_string()},
@@ -215,11 +215,4 @@ impl<'a> Steps<'a> {
 /// still be finished for as long as the source stays frozen.
 fn continues_freeze(step: CutoverStep) -> bool {
     step.freezes() || step == CutoverStep::Cancel
-}
-
-pub(super) fn refused(why: impl Into<String>) -> Error {
-    Error::Refused {
-        why: why.into(),
-        suggestion: None,
-    }
 }

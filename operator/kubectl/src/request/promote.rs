@@ -6,7 +6,7 @@ use serde::Serialize;
 use standby_api::{OptionStatus, Promotion, StandbyCluster, StandbyClusterStatus, names};
 
 use super::{Approval, Change, DataLossApproval, Goal, active_status, epoch, node_status};
-use crate::cluster::{full_name, group_of, replica_status, true_condition};
+use crate::cluster::{full_name, group_of, refused, replica_status, true_condition};
 use crate::error::{Error, Result};
 
 /// Maximum length of `--reason` in characters, so that the whole approval fits in the status.
@@ -61,14 +61,13 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
         return Err(refusal(cluster, status, node, &row.promotable_reason));
     }
     if offered.is_none() && true_condition(status, names::CONDITION_AVAILABLE).is_some() {
-        return Err(Error::Refused {
-            why: "the primary is accepting writes, so no promotion is needed".into(),
-            suggestion: Some(format!(
-                "for a switchover, run: kubectl standby -n {} switchover {} --to {node}",
-                cluster.namespace().unwrap_or_default(),
-                cluster.name_any(),
-            )),
-        });
+        let why = "the primary is accepting writes, so no promotion is needed".to_owned();
+        let suggestion = format!(
+            "for a switchover, run: kubectl standby -n {} switchover {} --to {node}",
+            cluster.namespace().unwrap_or_default(),
+            cluster.name_any(),
+        );
+        return Err(refused(why, suggestion));
     }
     let epoch = request_epoch(cluster, status, offered)?;
     let value = format!("{node}@{epoch}");
@@ -85,22 +84,22 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
 /// Refuses a replica cluster, and a node of a group that never takes over.
 pub(super) fn check_may_take_over(cluster: &StandbyCluster, node: Option<&str>) -> Result<()> {
     if replica_status(cluster).is_some() {
-        return Err(Error::Refused {
-            why: format!(
-                "{} is a replica cluster and has no primary",
-                full_name(cluster)
-            ),
-            suggestion: Some("`kubectl standby promote-site` makes it the home site".into()),
-        });
+        let why = format!(
+            "{} is a replica cluster and has no primary",
+            full_name(cluster)
+        );
+        let suggestion = "`kubectl standby promote-site` makes it the home site";
+        return Err(refused(why, suggestion));
     }
     match node.and_then(|node| Some((node, group_of(cluster, node)?))) {
-        Some((node, (group, Promotion::Never))) => Err(Error::Refused {
-            why: format!(
+        Some((node, (group, Promotion::Never))) => {
+            let why = format!(
                 "{node} never takes over, even with a data-loss approval: its replica group \
                  {group} has promotion: Never"
-            ),
-            suggestion: Some("`kubectl standby why` shows which nodes could take over".into()),
-        }),
+            );
+            let suggestion = "`kubectl standby why` shows which nodes could take over";
+            Err(refused(why, suggestion))
+        }
         _ => Ok(()),
     }
 }
@@ -114,25 +113,21 @@ fn refusal(
     reason: &str,
 ) -> Error {
     let Some(option) = option(status, ACTION_LOSS, Some(node)) else {
-        return Error::Refused {
-            why: format!("{node} cannot be promoted now: {reason}"),
-            suggestion: Some(if status.options.is_empty() {
-                "no manual intervention is needed; `kubectl standby why` shows which nodes could \
-                 take over"
-                    .into()
-            } else {
-                SEE_OPTIONS.into()
-            }),
+        let why = format!("{node} cannot be promoted now: {reason}");
+        let suggestion = if status.options.is_empty() {
+            "no manual intervention is needed; `kubectl standby why` shows which nodes could \
+             take over"
+        } else {
+            SEE_OPTIONS
         };
+        return refused(why, suggestion);
     };
     let command = command(&full_name(cluster), option).unwrap_or_default();
-    Error::Refused {
-        why: format!(
-            "{node} cannot be promoted without a data-loss approval ({reason}). Cost: {}",
-            option.cost
-        ),
-        suggestion: Some(format!("to accept the loss, run: {command}")),
-    }
+    let why = format!(
+        "{node} cannot be promoted without a data-loss approval ({reason}). Cost: {}",
+        option.cost
+    );
+    refused(why, format!("to accept the loss, run: {command}"))
 }
 
 /// The plugin command that performs `option` on the cluster `NAMESPACE/NAME`, if there is one.
@@ -171,19 +166,15 @@ pub(super) fn promote_with_loss(
     check_may_take_over(cluster, Some(node))?;
     let row = node_status(cluster, status, node)?;
     if row.promotable {
-        return Err(Error::Refused {
-            why: format!("{node} can be promoted without data loss"),
-            suggestion: Some("omit --accept-data-loss".into()),
-        });
+        let why = format!("{node} can be promoted without data loss");
+        return Err(refused(why, "omit --accept-data-loss"));
     }
     let Some(option) = option(status, ACTION_LOSS, Some(node)) else {
-        return Err(Error::Refused {
-            why: format!(
-                "the operator does not offer a forced promotion of {node} now ({})",
-                row.promotable_reason
-            ),
-            suggestion: Some(SEE_OPTIONS.into()),
-        });
+        let why = format!(
+            "the operator does not offer a forced promotion of {node} now ({})",
+            row.promotable_reason
+        );
+        return Err(refused(why, SEE_OPTIONS));
     };
     check_accepted_index(option, Some(loss.loses_up_to))?;
     let epoch = request_epoch(cluster, status, Some(option))?;
@@ -218,13 +209,12 @@ fn check_accepted_index(option: &OptionStatus, accepted: Option<i64>) -> Result<
         return Ok(());
     }
     let was = accepted.map_or_else(|| "not given".to_owned(), |index| index.to_string());
-    Err(Error::Refused {
-        why: format!(
-            "--loses-up-to must be at least {required}, was {was}: {}",
-            option.cost
-        ),
-        suggestion: Some(format!("to accept the loss, pass --loses-up-to {required}")),
-    })
+    let why = format!(
+        "--loses-up-to must be at least {required}, was {was}: {}",
+        option.cost
+    );
+    let suggestion = format!("to accept the loss, pass --loses-up-to {required}");
+    Err(refused(why, suggestion))
 }
 
 /// Recovers a lost view.
@@ -236,10 +226,8 @@ pub(super) fn recover(
     check_approval(cluster, approval)?;
     let status = active_status(cluster, "recovered")?;
     let Some(option) = option(status, ACTION_RECOVERY, None) else {
-        return Err(Error::Refused {
-            why: "no lost view is waiting for approval".into(),
-            suggestion: Some(SEE_OPTIONS.into()),
-        });
+        let why = "no lost view is waiting for approval".to_owned();
+        return Err(refused(why, SEE_OPTIONS));
     };
     check_accepted_index(option, loses_up_to)?;
     let epoch = request_epoch(cluster, status, Some(option))?;
@@ -265,10 +253,8 @@ pub(super) fn recover(
 pub(crate) fn check_confirmation(cluster: &StandbyCluster, confirm: &str) -> Result<()> {
     let expected = full_name(cluster);
     if confirm != expected {
-        return Err(Error::Refused {
-            why: format!("--cluster must match the target cluster {expected}, was {confirm}"),
-            suggestion: Some("check that this is the intended cluster".into()),
-        });
+        let why = format!("--cluster must match the target cluster {expected}, was {confirm}");
+        return Err(refused(why, "check that this is the intended cluster"));
     }
     Ok(())
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::list_pvcs;
 use crate::client::ApiClient;
-use crate::cluster::{full_name, true_condition};
+use crate::cluster::{full_name, refused, true_condition};
 use crate::error::{Error, Result};
 use crate::limits::{
     API_CALL_MS, ARCHIVE_CATCH_UP_MS, CLOCK_SKEW_MS, DELETION_MS, WAIT_POLL_MS, ms,
@@ -43,12 +43,9 @@ pub(super) fn name_is_taken(wanted: &StandbyCluster, existing: Option<&StandbyCl
     let resume = existing.and_then(target_time);
     let resume =
         resume.map_or_default(|time| format!(", or wait for its restore with --time {time}"));
-    Error::Refused {
-        why: format!("{} exists already", full_name(wanted)),
-        suggestion: Some(format!(
-            "a restore always creates a cluster: choose another name{resume}"
-        )),
-    }
+    let why = format!("{} exists already", full_name(wanted));
+    let suggestion = format!("a restore always creates a cluster: choose another name{resume}");
+    refused(why, suggestion)
 }
 
 /// The cluster that an earlier run with the same request has created. Fails if another has the name,
@@ -90,16 +87,15 @@ pub(super) async fn retained_pvcs(client: &ApiClient, name: &str) -> Result<()> 
             && owners.all(|owner| owner.kind != "StandbyCluster")
     });
     retained.map_or(Ok(()), |pvc| {
-        Err(Error::Refused {
-            why: format!(
-                "PVC {namespace}/{} holds the data of a deleted cluster with this name",
-                pvc.name_any()
-            ),
-            suggestion: Some(format!(
-                "choose another name, or DESTROY that data first: kubectl -n {namespace} delete pvc \
-                 -l {labels}"
-            )),
-        })
+        let why = format!(
+            "PVC {namespace}/{} holds the data of a deleted cluster with this name",
+            pvc.name_any()
+        );
+        let suggestion = format!(
+            "choose another name, or DESTROY that data first: kubectl -n {namespace} delete pvc \
+             -l {labels}"
+        );
+        Err(refused(why, suggestion))
     })
 }
 
@@ -142,14 +138,13 @@ pub(super) async fn references(client: &ApiClient, wanted: &StandbyCluster) -> R
     if missing.is_empty() {
         return Ok(());
     }
-    Err(Error::Refused {
-        why: format!(
-            "namespace {} lacks {}",
-            client.namespace,
-            missing.join(", ")
-        ),
-        suggestion: Some("create that as it was for the source, and repeat the command".into()),
-    })
+    let why = format!(
+        "namespace {} lacks {}",
+        client.namespace,
+        missing.join(", ")
+    );
+    let suggestion = "create that as it was for the source, and repeat the command";
+    Err(refused(why, suggestion))
 }
 
 /// Fails if the status of `source` shows that the archive lacks the wanted time, after waiting for an
@@ -163,10 +158,9 @@ pub(super) async fn time(
         return Ok(());
     };
     if time > Timestamp::now() + ms(CLOCK_SKEW_MS) {
-        return Err(Error::Refused {
-            why: format!("{time} is in the future"),
-            suggestion: Some("check its zone, or leave it out to restore everything".into()),
-        });
+        let why = format!("{time} is in the future");
+        let suggestion = "check its zone, or leave it out to restore everything";
+        return Err(refused(why, suggestion));
     }
     let cluster_id = request(wanted).and_then(|request| request.cluster_id.as_ref());
     let _progress = ProgressLine::start(format!("waiting for the archive to reach {time}"));
@@ -178,13 +172,12 @@ pub(super) async fn time(
             let listed = ranges.iter();
             let listed = listed.map(|range| format!("{:.3} to {:.3}", range.from.0, range.until.0));
             let name = full_name(source);
-            return Err(Error::Refused {
-                why: format!("the backups of {name} do not have the time {time}"),
-                suggestion: Some(format!(
-                    "choose one from {}. `kubectl standby backups {name} --unowned` lists other archives",
-                    listed.collect::<Vec<_>>().join(", or ")
-                )),
-            });
+            let why = format!("the backups of {name} do not have the time {time}");
+            let suggestion = format!(
+                "choose one from {}. `kubectl standby backups {name} --unowned` lists other archives",
+                listed.collect::<Vec<_>>().join(", or ")
+            );
+            return Err(refused(why, suggestion));
         }
         sleep(ms(WAIT_POLL_MS)).await;
         let current = client.find(Some(&full_name(source))).await?;

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::cli::{Restore, Rewind};
 use crate::client::ApiClient;
-use crate::cluster::full_name;
+use crate::cluster::{declined, full_name, refused};
 use crate::error::{Error, Result};
 use crate::limits::{REWIND_COPY_LIFE_MS, REWIND_COPY_RENEW_MS, ms};
 use crate::output::note;
@@ -126,16 +126,14 @@ impl<'a> Scratch<'a> {
         let finished = restore::wait(api, name, self.request.timeout).await;
         let (copy, outcome) = finished.map_err(|error| match error {
             // Unlike other requests, this one does not remain in place.
-            Error::WaitTimeout { .. } => Error::Refused {
-                why: error.to_string(),
-                suggestion: Some("remove that cause, or raise --timeout".to_owned()),
-            },
+            Error::WaitTimeout { .. } => {
+                refused(error.to_string(), "remove that cause, or raise --timeout")
+            }
             error => error,
         })?;
         if outcome.outcome != OrderOutcome::Done {
             let why = format!("the backup cannot be restored: {}", outcome.reason);
-            let suggestion = None;
-            return Err(Error::Refused { why, suggestion });
+            return Err(declined(why));
         }
         self.inform(&outcome.reason);
         Ok(copy)

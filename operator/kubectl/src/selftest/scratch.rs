@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::manifests::LABEL;
 use super::report::{Finding, Step};
 use crate::client::ApiClient;
-use crate::cluster::condition;
+use crate::cluster::{condition, refused};
 use crate::error::{Error, Result};
 use crate::limits::{SELFTEST_OPERATOR_MS, SELFTEST_STEP_MS, WAIT_POLL_MS, ms};
 
@@ -45,11 +45,9 @@ pub(super) fn text(value: &Value) -> &str {
 impl<'a> Scratch<'a> {
     pub async fn create(client: &'a ApiClient, manifest: &StandbyCluster) -> Result<Self> {
         let created = client.create(manifest).await?;
-        let created = created.ok_or_else(|| Error::Refused {
-            why: format!("{} already exists", manifest.name_any()),
-            suggestion: Some("try again".to_owned()),
-        })?;
-        Ok(Self::existing(client, created))
+        let name = manifest.name_any();
+        let exists = || refused(format!("{name} already exists"), "try again");
+        Ok(Self::existing(client, created.ok_or_else(exists)?))
     }
 
     pub fn existing(client: &'a ApiClient, cluster: StandbyCluster) -> Self {
