@@ -19,11 +19,11 @@ use standby_diagnosis::usage::Usage;
 
 use self::nodes::Nodes;
 use crate::cli;
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::{ApiCall, ApiClient};
 use crate::cluster::{full_name, members, refused};
 use crate::document::Header;
 use crate::error::{Error, Result};
-use crate::limits::{ACTIVITY_WINDOW, API_CALL_MS, CLIENTS_NAMED_MAX};
+use crate::limits::{ACTIVITY_WINDOW, CLIENTS_NAMED_MAX};
 use crate::progress::ProgressLine;
 
 /// Output of `usage`.
@@ -211,7 +211,7 @@ async fn pods_of(
         let parameters = ListParams::default().fields(&selector).match_any();
         let list = async |pods: Api<Pod>| {
             let call = ApiCall::new("list", "pods", None);
-            with_timeout(API_CALL_MS, call, pods.list(&parameters)).await
+            call.run(pods.list(&parameters)).await
         };
         let pods = match list(Api::all(api.kube.clone())).await {
             Err(Error::Forbidden { .. }) => {

@@ -22,7 +22,7 @@ use standby_api::{
 use tokio::time::{Instant, sleep};
 
 use crate::cli::{Format, Restore};
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::{ApiCall, ApiClient};
 use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
@@ -190,7 +190,7 @@ pub(crate) async fn list_pvcs(
     let api: Api<PersistentVolumeClaim> = Api::namespaced(client.kube.clone(), namespace);
     let params = ListParams::default().labels(labels);
     let call = ApiCall::new("list", "persistentvolumeclaims", Some(namespace));
-    let list = with_timeout(limits::API_CALL_MS, call, api.list(&params)).await?;
+    let list = call.run(api.list(&params)).await?;
     Ok(list.items)
 }
 

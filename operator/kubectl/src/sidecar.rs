@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 use standby_api::{Client, StandbyCluster, StandbyView, addresses, names};
 
 use crate::cli::{Format, Sidecar};
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::{ApiCall, ApiClient};
 use crate::cluster::{full_name, refused};
 use crate::error::Result;
 use crate::limits::{
-    API_CALL_MS, SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS,
-    SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS, SIDECAR_PROBE_PORT,
+    SIDECAR_CONNECTIONS_MAX, SIDECAR_PROBE_DELAY_SECONDS, SIDECAR_PROBE_DELAY_WITH_ISTIO_SECONDS,
+    SIDECAR_PROBE_PORT,
 };
 use crate::output::{Output, note, yaml};
 use crate::resources::{Constraints, SMALL};
@@ -125,7 +125,7 @@ pub(crate) async fn print<W: Write>(
 async fn may_inherit_pull_secrets(client: &ApiClient) -> bool {
     let accounts: Api<ServiceAccount> = Api::namespaced(client.kube.clone(), &client.namespace);
     let call = ApiCall::new("list", "serviceaccounts", Some(&client.namespace));
-    let listed = with_timeout(API_CALL_MS, call, accounts.list(&ListParams::default())).await;
+    let listed = call.run(accounts.list(&ListParams::default())).await;
     !listed.is_ok_and(|accounts| {
         accounts
             .iter()
@@ -144,7 +144,7 @@ async fn node_container(
     let selector = format!("{}={name},{}", names::LABEL_CLUSTER, names::LABEL_INSTANCE);
     let call = ApiCall::new("list", "pods", Some(&namespace));
     let params = ListParams::default().labels(&selector);
-    let listed = with_timeout(API_CALL_MS, call, pods.list(&params)).await?;
+    let listed = call.run(pods.list(&params)).await?;
     let found = listed.into_iter().find_map(|pod| {
         let spec = pod.spec?;
         let mut containers = spec.containers.into_iter();
@@ -166,7 +166,7 @@ async fn required_id(client: &ApiClient, cluster: &StandbyCluster) -> Result<Opt
     let namespace = cluster.namespace().unwrap_or_default();
     let views: Api<StandbyView> = Api::namespaced(client.kube.clone(), &namespace);
     let call = ApiCall::new("get", "standbyviews.standby.dev", Some(&namespace));
-    let view = with_timeout(API_CALL_MS, call, views.get(&cluster.name_any())).await?;
+    let view = call.run(views.get(&cluster.name_any())).await?;
     Ok(Some(view.spec.cluster_id))
 }
 

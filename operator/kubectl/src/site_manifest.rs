@@ -9,10 +9,9 @@ use standby_api::site::{self, ENDPOINTS_MAX};
 use standby_api::{StandbyCluster, names};
 
 use crate::cli::{Format, SiteManifest};
-use crate::client::{ApiCall, ApiClient, with_timeout};
+use crate::client::{ApiCall, ApiClient};
 use crate::cluster::{full_name, listed_site, refused};
 use crate::error::{Error, Result};
-use crate::limits;
 use crate::output::{Output, yaml};
 
 /// The fields of the spec that do not depend on the Kubernetes cluster.
@@ -74,7 +73,7 @@ async fn issued(api: &ApiClient, cluster: &StandbyCluster, args: &SiteManifest) 
     let name = site::site_secret_name(&cluster.name_any(), &args.site);
     let secrets: Api<Secret> = Api::namespaced(api.kube.clone(), &namespace);
     let call = ApiCall::new("get", "secrets", Some(&namespace));
-    let found = with_timeout(limits::API_CALL_MS, call, secrets.get_opt(&name)).await?;
+    let found = call.run(secrets.get_opt(&name)).await?;
     found.ok_or_else(|| not_ready(format!("Secret {namespace}/{name} has not been issued yet")))
 }
 

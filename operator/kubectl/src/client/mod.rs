@@ -12,9 +12,7 @@ pub mod watch;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::future::Future;
 
-use futures::TryFutureExt;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
@@ -105,23 +103,27 @@ impl ApiCall {
             },
         }
     }
-}
 
-/// Runs an API call with a timeout.
-pub(crate) async fn with_timeout<T>(
-    limit_ms: u64,
-    api_call: ApiCall,
-    call: impl Future<Output = kube::Result<T>>,
-) -> Result<T> {
-    let what = api_call.describe();
-    let _progress = ProgressLine::start(format!("waiting for the API server: {what}"));
-    let call = call.map_err(|error| api_call.explain(error));
-    match tokio::time::timeout(ms(limit_ms), call).await {
-        Ok(done) => done,
-        Err(_) => Err(Error::ApiTimeout {
-            what,
-            seconds: limit_ms / 1_000,
-        }),
+    /// Runs this call with the usual timeout.
+    pub(crate) fn run<T>(
+        self,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> impl Future<Output = Result<T>> {
+        self.run_within(limits::API_CALL_MS, call)
+    }
+
+    async fn run_within<T>(
+        self,
+        limit_ms: u64,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> Result<T> {
+        let what = self.describe();
+        let _progress = ProgressLine::start(format!("waiting for the API server: {what}"));
+        let seconds = limit_ms / 1_000;
+        match tokio::time::timeout(ms(limit_ms), call).await {
+            Ok(done) => done.map_err(|error| self.explain(error)),
+            Err(_) => Err(Error::ApiTimeout { what, seconds }),
+        }
     }
 }
 
@@ -187,28 +189,24 @@ impl ApiClient {
                 result => result.map(Some),
             }
         };
-        with_timeout(limits::API_CALL_MS, api_call, read).await
+        api_call.run(read).await
     }
 
     async fn only(&self) -> Result<StandbyCluster> {
         let namespace = &self.namespace;
         let mut found = self.list(Some(namespace)).await?;
-        match (found.pop(), found.is_empty()) {
-            (Some(cluster), true) => Ok(cluster),
-            (Some(last), false) => {
-                let mut names: Vec<String> = found.iter().map(full_name).collect();
-                names.push(full_name(&last));
-                names.sort();
-                Err(Error::Cluster {
-                    message: format!("namespace {namespace} has more than one StandbyCluster"),
-                    found: names,
-                    all_namespaces: false,
-                })
-            }
-            (None, _) => Err(self
-                .no_cluster(format!("namespace {namespace} has no StandbyCluster"))
-                .await),
+        if found.len() > 1 {
+            return Err(Error::Cluster {
+                message: format!("namespace {namespace} has more than one StandbyCluster"),
+                found: found.iter().map(full_name).collect(),
+                all_namespaces: false,
+            });
         }
+        if let Some(cluster) = found.pop() {
+            return Ok(cluster);
+        }
+        let message = format!("namespace {namespace} has no StandbyCluster");
+        Err(self.no_cluster(message).await)
     }
 
     /// Builds a not-found error that lists the clusters visible to the user.
@@ -238,7 +236,7 @@ impl ApiClient {
         let mut parameters = ListParams::default().limit(limits::LIST_ITEMS);
         for _ in 0..limits::LIST_PAGES {
             let api_call = ApiCall::new("list", CLUSTERS, namespace);
-            let page = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await?;
+            let page = api_call.run(api.list(&parameters)).await?;
             found.extend(page.items);
             match page.metadata.continue_ {
                 Some(next) if !next.is_empty() => parameters = parameters.continue_token(&next),
@@ -283,7 +281,7 @@ impl ApiClient {
             }
         };
         let api_call = ApiCall::new("patch", CLUSTERS, Some(&namespace));
-        with_timeout(limits::API_CALL_MS, api_call, write).await
+        api_call.run(write).await
     }
 
     /// Creates a cluster. Returns `None` if one with its name exists.
@@ -302,7 +300,7 @@ impl ApiClient {
             }
         };
         let api_call = ApiCall::new("create", CLUSTERS, Some(&namespace));
-        with_timeout(limits::API_CALL_MS, api_call, write).await
+        api_call.run(write).await
     }
 
     /// Deletes a cluster, unless it is gone or another has its name. With `version`, it also stays if it
@@ -325,7 +323,7 @@ impl ApiClient {
             }
         };
         let api_call = ApiCall::new("delete", CLUSTERS, Some(&namespace));
-        with_timeout(limits::API_CALL_MS, api_call, delete).await
+        api_call.run(delete).await
     }
 
     /// The user name, as authenticated by the API server.
@@ -334,12 +332,7 @@ impl ApiClient {
         let api_call = ApiCall::new("create", "selfsubjectreviews.authentication.k8s.io", None);
         let parameters = PostParams::default();
         let review = SelfSubjectReview::default();
-        let response = with_timeout(
-            limits::API_CALL_MS,
-            api_call,
-            api.create(&parameters, &review),
-        )
-        .await?;
+        let response = api_call.run(api.create(&parameters, &review)).await?;
         let name = response
             .status
             .and_then(|status| status.user_info)
@@ -353,7 +346,7 @@ impl ApiClient {
         let namespace = cluster.namespace().unwrap_or_default();
         let api: Api<Secret> = Api::namespaced(self.kube.clone(), &namespace);
         let api_call = ApiCall::new("get", "secrets", Some(&namespace));
-        let secret = with_timeout(limits::API_CALL_MS, api_call, api.get(name)).await?;
+        let secret = api_call.run(api.get(name)).await?;
         Ok(SecretData {
             name: format!("{namespace}/{name}"),
             data: secret.data.unwrap_or_default(),
@@ -373,22 +366,16 @@ impl ApiClient {
         let label = format!("{}={}", names::LABEL_CLUSTER, cluster.name_any());
         let parameters = ListParams::default().labels(&label);
         let api_call = ApiCall::new("list", "pods", Some(&namespace));
-        let pods = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await?;
+        let pods = api_call.run(api.list(&parameters)).await?;
         let is_node = |pod: &&Pod| {
             let component = pod.labels().get("app.kubernetes.io/component");
             component.is_none_or(|component| component != COMPONENT_BACKUP)
         };
-        Ok(pods
-            .items
-            .iter()
-            .filter(is_node)
-            .filter_map(|pod| {
-                Some(PodIdentity {
-                    name: pod.name_any(),
-                    uid: pod.uid()?,
-                })
-            })
-            .collect())
+        let identity = |pod: &Pod| {
+            let (name, uid) = (pod.name_any(), pod.uid()?);
+            Some(PodIdentity { name, uid })
+        };
+        Ok(pods.iter().filter(is_node).filter_map(identity).collect())
     }
 
     /// Reads the operators' Leases. Returns `None` on any error, because the status is useful
@@ -397,15 +384,8 @@ impl ApiClient {
         let api: Api<Lease> = Api::all(self.kube.clone());
         let parameters = ListParams::default().fields(&format!("metadata.name={OPERATOR_LEASE}"));
         let api_call = ApiCall::new("list", "leases.coordination.k8s.io", None);
-        let leases = with_timeout(limits::API_CALL_MS, api_call, api.list(&parameters)).await;
-        let leases = leases.ok()?;
-        Some(
-            leases
-                .items
-                .iter()
-                .map(|lease| operator(lease, now))
-                .collect(),
-        )
+        let leases = api_call.run(api.list(&parameters)).await.ok()?;
+        Some(leases.iter().map(|lease| operator(lease, now)).collect())
     }
 
     /// Gets an object or a list by URL path.
@@ -414,11 +394,8 @@ impl ApiClient {
         api_call: ApiCall,
         path: &str,
     ) -> Result<T> {
-        let call = async {
-            let request = request(path)?;
-            self.kube.request::<T>(request).await
-        };
-        with_timeout(limits::API_CALL_MS, api_call, call).await
+        let call = async { self.kube.request::<T>(request(path)?).await };
+        api_call.run(call).await
     }
 
     /// Lists the objects of a namespace that match a label selector. `group` is the path of their API.
@@ -446,11 +423,8 @@ impl ApiClient {
 
     /// Gets a text response, such as a log, by URL path.
     pub(crate) async fn text(&self, api_call: ApiCall, path: &str) -> Result<String> {
-        let call = async {
-            let request = request(path)?;
-            self.kube.request_text(request).await
-        };
-        with_timeout(limits::LOG_CALL_MS, api_call, call).await
+        let call = async { self.kube.request_text(request(path)?).await };
+        api_call.run_within(limits::LOG_CALL_MS, call).await
     }
 }
 

@@ -14,9 +14,8 @@ use super::manifests::{self, CLIENT_CONTAINER, CREDENTIALS, LABEL};
 use super::report::{Finding, Step};
 use super::scratch::{Scratch, retry, text};
 use crate::cli::Selftest;
-use crate::client::{ApiCall, items, with_timeout};
+use crate::client::{ApiCall, items};
 use crate::error::Error;
-use crate::limits::API_CALL_MS;
 use crate::resources::Constraints;
 
 pub(super) struct Client {
@@ -34,12 +33,9 @@ impl Client {
         let manifest: Pod = serde_json::from_value(manifest).map_err(Error::from)?;
         let pods: Api<Pod> = Api::namespaced(scratch.client.kube.clone(), &scratch.namespace);
         let call = ApiCall::new("create", "pods", Some(&scratch.namespace));
-        match with_timeout(
-            API_CALL_MS,
-            call,
-            pods.create(&PostParams::default(), &manifest),
-        )
-        .await
+        match call
+            .run(pods.create(&PostParams::default(), &manifest))
+            .await
         {
             // Admission uses the same status code as a missing permission.
             Err(Error::Forbidden { message, .. } | Error::Api { message, .. })
