@@ -19,16 +19,16 @@ use standby_api::{
     Deletion, Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
     names, quantity,
 };
-use tokio::time::{Instant, sleep};
 
 use crate::cli::{Format, Restore};
+use crate::client::apply::poll;
 use crate::client::{ApiCall, ApiClient};
 use crate::cluster::{backup_spec, condition, full_name, true_condition};
 use crate::document::{ChangeDocument, Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::output::{Output, note, yaml};
-use crate::progress::ProgressLine;
+use crate::request::Progress;
 use crate::terminal::interrupted;
 
 /// The fields of the source's spec that would not suit a new, independent cluster.
@@ -336,36 +336,16 @@ pub(crate) async fn wait(
     name: &str,
     timeout: Duration,
 ) -> Result<(StandbyCluster, OutcomeDocument)> {
-    let progress = ProgressLine::start("waiting for the operator");
-    let start = Instant::now();
-    let namespace = &client.namespace;
-    loop {
-        let Some(cluster) = client.get(namespace, name).await? else {
-            return Err(Error::Deleted(format!("{namespace}/{name}")));
-        };
+    let evaluate = |cluster: &StandbyCluster| {
         let status = cluster.status.clone().unwrap_or_default();
-        if let Some((outcome, reason)) = outcome(&status) {
-            let document = OutcomeDocument {
-                outcome,
-                reason,
-                time: None,
-            };
-            return Ok((cluster, document));
-        }
-        let last = status.why.unwrap_or("waiting for the operator".to_owned());
-        progress.show(&last);
-        if start.elapsed() >= timeout {
-            return Err(Error::WaitTimeout {
-                what: format!("{namespace}/{name}: restore"),
-                seconds: timeout.as_secs(),
-                last,
-            });
-        }
-        sleep(ms(limits::WAIT_POLL_MS)).await;
-    }
+        let why = status.why.as_deref().unwrap_or("waiting for the operator");
+        outcome(&status).unwrap_or_else(|| Progress::Pending(why.to_owned()))
+    };
+    let namespace = &client.namespace;
+    poll(client, namespace, name, "restore", timeout, evaluate).await
 }
 
-fn outcome(status: &StandbyClusterStatus) -> Option<(OrderOutcome, String)> {
+fn outcome(status: &StandbyClusterStatus) -> Option<Progress> {
     let final_reasons = [
         BackupReason::RestoreFailed.as_str(),
         ConditionReason::Invalid.as_str(),
@@ -374,12 +354,12 @@ fn outcome(status: &StandbyClusterStatus) -> Option<(OrderOutcome, String)> {
     if let Some(stalled) =
         stalled.filter(|stalled| final_reasons.contains(&stalled.reason.as_str()))
     {
-        return Some((OrderOutcome::Refused, stalled.message.clone()));
+        return Some(Progress::inferred(OrderOutcome::Refused, &stalled.message));
     }
     let restored = condition(status, CONDITION_RESTORED)?;
     if restored.reason == BackupReason::NotRestored.as_str() {
-        return Some((OrderOutcome::Refused, restored.message.clone()));
+        return Some(Progress::inferred(OrderOutcome::Refused, &restored.message));
     }
     true_condition(status, names::CONDITION_READY)?;
-    Some((OrderOutcome::Done, restored.message.clone()))
+    Some(Progress::inferred(OrderOutcome::Done, &restored.message))
 }

@@ -25,8 +25,6 @@ pub struct Applied {
     change: Change,
     /// The outcomes that were in the status before the patch.
     before: Vec<OrderStatus>,
-    namespace: String,
-    name: String,
 }
 
 /// Applies `request`, rereading the cluster after a conflict. Calls `before_write` once, before the
@@ -101,8 +99,6 @@ fn applied(
             outcome: None,
         },
         before: status.map_or_else(Vec::new, |status| status.orders.clone()),
-        namespace: cluster.namespace().unwrap_or_default(),
-        name: cluster.name_any(),
         change,
     }
 }
@@ -114,38 +110,54 @@ pub async fn wait(
     applied: &Applied,
     timeout: Duration,
 ) -> Result<OutcomeDocument> {
-    let progress = ProgressLine::start("waiting for the operator");
     let start = Instant::now();
-    let namespace = &applied.namespace;
-    let name = &applied.name;
-    loop {
-        let Some(cluster) = client.get(namespace, name).await? else {
-            return Err(Error::Deleted(format!("{namespace}/{name}")));
-        };
+    let change = &applied.change;
+    let Header {
+        namespace, name, ..
+    } = &applied.document.header;
+    let evaluate = |cluster: &StandbyCluster| {
         // If an identical request had the same outcome earlier, the operator does not report it
         // again.
         let accept_stale =
-            applied.change.goal.is_one_time() && start.elapsed() >= ms(limits::STALE_OUTCOME_MS);
+            change.goal.is_one_time() && start.elapsed() >= ms(limits::STALE_OUTCOME_MS);
         let before = if accept_stale {
             &[][..]
         } else {
             &applied.before
         };
-        let last = match request::progress(&applied.change.goal, before, &cluster) {
-            Progress::Finished(mut finished) => {
-                if finished.outcome == OrderOutcome::Refused
-                    && withdraw(client, &applied.change, &cluster).await?
-                {
-                    finished.reason += " (the request was withdrawn)";
-                }
-                return Ok(finished);
-            }
+        request::progress(&change.goal, before, cluster)
+    };
+    let polled = poll(client, namespace, name, change.verb, timeout, evaluate);
+    let (cluster, mut finished) = Box::pin(polled).await?;
+    if finished.outcome == OrderOutcome::Refused && withdraw(client, change, &cluster).await? {
+        finished.reason += " (the request was withdrawn)";
+    }
+    Ok(finished)
+}
+
+/// Rereads a cluster until `evaluate` finds that `verb` has finished, and returns it with the outcome.
+pub(crate) async fn poll(
+    client: &ApiClient,
+    namespace: &str,
+    name: &str,
+    verb: &str,
+    timeout: Duration,
+    evaluate: impl Fn(&StandbyCluster) -> Progress,
+) -> Result<(StandbyCluster, OutcomeDocument)> {
+    let progress = ProgressLine::start("waiting for the operator");
+    let start = Instant::now();
+    loop {
+        let Some(cluster) = client.get(namespace, name).await? else {
+            return Err(Error::Deleted(format!("{namespace}/{name}")));
+        };
+        let last = match evaluate(&cluster) {
+            Progress::Finished(finished) => return Ok((cluster, finished)),
             Progress::Pending(last) => last,
         };
         progress.show(&last);
         if start.elapsed() >= timeout {
             return Err(Error::WaitTimeout {
-                what: format!("{namespace}/{name}: {}", applied.change.verb),
+                what: format!("{namespace}/{name}: {verb}"),
                 seconds: timeout.as_secs(),
                 last,
             });

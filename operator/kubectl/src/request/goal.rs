@@ -61,6 +61,17 @@ pub enum Progress {
     Finished(OutcomeDocument),
 }
 
+impl Progress {
+    /// An outcome that the plugin has inferred from the status.
+    pub(crate) fn inferred(outcome: OrderOutcome, reason: &str) -> Self {
+        Self::Finished(OutcomeDocument {
+            outcome,
+            reason: reason.to_owned(),
+            time: None,
+        })
+    }
+}
+
 /// Evaluates `goal` against the cluster's status. `before` holds the outcomes that existed when the
 /// request was submitted; they are ignored even if their value matches.
 #[must_use]
@@ -119,11 +130,7 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
                 .filter(|stalled| stalled.message.contains("spec.hibernated:"));
             match *on {
                 true if observed && let Some(refusal) = refusal => {
-                    Progress::Finished(OutcomeDocument {
-                        outcome: OrderOutcome::Refused,
-                        reason: refusal.message.clone(),
-                        time: None,
-                    })
+                    Progress::inferred(OrderOutcome::Refused, &refusal.message)
                 }
                 true if observed && status.replicas == 0 => done("all nodes are stopped"),
                 false if observed && available => done("the cluster accepts writes"),
@@ -195,9 +202,5 @@ fn phase(status: &StandbyClusterStatus) -> String {
 }
 
 fn done(reason: &str) -> Progress {
-    Progress::Finished(OutcomeDocument {
-        outcome: OrderOutcome::Done,
-        reason: reason.to_owned(),
-        time: None,
-    })
+    Progress::inferred(OrderOutcome::Done, reason)
 }
