@@ -169,6 +169,10 @@ impl Change {
         self
     }
 
+    fn note_approval(self, Approval { by, .. }: &Approval) -> Self {
+        self.note(format!("recorded permanently as approved by {by}"))
+    }
+
     /// The merge patch, conditional on `resource_version`, or `None` if there is nothing to change.
     #[must_use]
     pub fn patch(&self, resource_version: Option<&str>) -> Option<Value> {
@@ -328,12 +332,8 @@ fn write_outage_reason(
     let mut followers = followers.filter(|node| node.healthy || node.promotable);
     let mut next_primary = primary;
     if fenced.contains(primary) {
-        let successor = status
-            .nodes
-            .iter()
-            .filter(is_eligible)
-            .find(|node| node.promotable);
-        let Some(successor) = successor else {
+        let mut eligible = status.nodes.iter().filter(is_eligible);
+        let Some(successor) = eligible.find(|node| node.promotable) else {
             let why = format!("{primary} is the primary, and no standby could take over");
             return Some(why);
         };
@@ -351,16 +351,13 @@ fn unfence(cluster: &StandbyCluster, nodes: Option<&[String]>) -> Result<Change>
         .into_iter()
         .partition(|node| nodes.is_none_or(|nodes| nodes.contains(node)));
     if unfenced.is_empty() {
+        for node in nodes.unwrap_or_default() {
+            check_exists(cluster, status_of(cluster)?, node)?;
+        }
         let message = match nodes {
             Some(nodes) => format!("{} not fenced", subject(nodes)),
             None => "no node is fenced".to_owned(),
         };
-        if let Some(nodes) = nodes {
-            let status = status_of(cluster)?;
-            for node in nodes {
-                check_exists(cluster, status, node)?;
-            }
-        }
         return Ok(Change::new("unfence", message, Goal::Nothing));
     }
     let message = format!("{} no longer fenced", subject(&unfenced));

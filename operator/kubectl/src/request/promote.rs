@@ -72,9 +72,7 @@ pub(super) fn promote(cluster: &StandbyCluster, node: &str) -> Result<Change> {
     let epoch = request_epoch(cluster, status, offered)?;
     let value = format!("{node}@{epoch}");
     let message = format!("promoting {node} without data loss (requested in epoch {epoch})");
-    let goal = Goal::outcome(names::ANNOTATION_PROMOTE, &value);
-    let change =
-        Change::new("promote", message, goal).annotate(names::ANNOTATION_PROMOTE, Some(value));
+    let change = Change::request("promote", message, names::ANNOTATION_PROMOTE, value);
     Ok(match offered {
         Some(option) => change.note(option.cost.clone()),
         None => change,
@@ -187,17 +185,12 @@ pub(super) fn promote_with_loss(
         why: &loss.approval.reason,
     })?;
     let message = format!("promoting {node}; the writes it is missing will be lost");
-    let goal = Goal::outcome(names::ANNOTATION_ACCEPT_DATA_LOSS, &value);
-    let mut change = Change::new("promote", message, goal)
-        .annotate(names::ANNOTATION_ACCEPT_DATA_LOSS, Some(value))
-        .note(option.cost.clone());
+    let annotation = names::ANNOTATION_ACCEPT_DATA_LOSS;
+    let mut change = Change::request("promote", message, annotation, value).note(&option.cost);
     if option.loses_up_to.is_none() {
         change = change.note("the extent of the loss is unknown");
     }
-    Ok(change.note(format!(
-        "recorded permanently as approved by {}",
-        loss.approval.by
-    )))
+    Ok(change.note_approval(&loss.approval))
 }
 
 /// Checks that the accepted index covers everything that may be lost.
@@ -239,14 +232,8 @@ pub(super) fn recover(
         why: &approval.reason,
     })?;
     let message = format!("recovering the view above epoch {epoch}");
-    let goal = Goal::outcome(names::ANNOTATION_ACCEPT_RECOVERY, &value);
-    Ok(Change::new("recover", message, goal)
-        .annotate(names::ANNOTATION_ACCEPT_RECOVERY, Some(value))
-        .note(option.cost.clone())
-        .note(format!(
-            "recorded permanently as approved by {}",
-            approval.by
-        )))
+    let change = Change::request("recover", message, names::ANNOTATION_ACCEPT_RECOVERY, value);
+    Ok(change.note(&option.cost).note_approval(approval))
 }
 
 /// Checks that the user typed this cluster's full name.

@@ -84,10 +84,7 @@ pub(super) fn force(cluster: &StandbyCluster, approval: &Approval) -> Result<Cha
     if status.any(|status| true_condition(status, site::CONDITION_REPLICATING).is_some()) {
         change = change.note("the home site is reachable, and `demote` there would lose nothing");
     }
-    Ok(change.note(format!(
-        "recorded permanently as approved by {}",
-        approval.by
-    )))
+    Ok(change.note_approval(approval))
 }
 
 /// Discards the diverged volumes, so that their nodes resync from the home site.
