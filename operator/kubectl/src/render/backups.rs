@@ -12,63 +12,65 @@ use crate::archives::ArchivesDocument;
 use crate::document::BackupsDocument;
 use crate::text::one_line;
 
-pub(super) fn backups(document: &BackupsDocument, now: Timestamp) -> String {
-    let backup = &document.backup;
-    let mut rows = vec![
-        ("Cluster", document.header.full_name()),
-        ("Cluster ID", or_none(Some(&backup.cluster_id))),
-        ("Store", document.url.clone()),
-    ];
-    rows.extend(document.condition.as_ref().map(|condition| {
-        let status = &condition.status;
-        let reason = &condition.reason;
-        (
-            "BackedUp",
-            format!("{status}, {reason}: {}", condition.message),
-        )
-    }));
-    rows.extend(backup.stored_bytes.map(|size| ("Size", bytes(Some(size)))));
-    rows.extend(backup.verification.as_ref().map(|last| {
-        let result = if last.succeeded { "passed" } else { "FAILED" };
-        let ago = age(last.time.0, now);
-        (
-            "Verification",
-            format!("{result} {ago} ago: {}", last.message),
-        )
-    }));
-    let cells = |range: &RestorableRange| {
-        let (from, until) = (range.from.0, range.until.0);
-        let history = range.history.to_string();
-        vec![format!("{from:.3}"), format!("{until:.3}"), history]
-    };
-    let earlier = backup.predecessors.iter();
-    let earlier = table_if_any(
-        &["RESTORABLE-FROM", "UNTIL", "HISTORY", "PREDECESSOR"],
-        earlier.map(|row| [cells(&row.range), vec![one_line(&row.cluster_id)]].concat()),
-    );
-    if backup.bases.is_empty() {
-        let none = "There is no base backup yet.\n".to_owned();
-        return sections([pairs(rows), none, earlier]);
+impl Render for BackupsDocument {
+    fn render(&self, now: Timestamp) -> String {
+        let backup = &self.backup;
+        let mut rows = vec![
+            ("Cluster", self.header.full_name()),
+            ("Cluster ID", or_none(Some(&backup.cluster_id))),
+            ("Store", self.url.clone()),
+        ];
+        rows.extend(self.condition.as_ref().map(|condition| {
+            let status = &condition.status;
+            let reason = &condition.reason;
+            (
+                "BackedUp",
+                format!("{status}, {reason}: {}", condition.message),
+            )
+        }));
+        rows.extend(backup.stored_bytes.map(|size| ("Size", bytes(Some(size)))));
+        rows.extend(backup.verification.as_ref().map(|last| {
+            let result = if last.succeeded { "passed" } else { "FAILED" };
+            let ago = age(last.time.0, now);
+            (
+                "Verification",
+                format!("{result} {ago} ago: {}", last.message),
+            )
+        }));
+        let cells = |range: &RestorableRange| {
+            let (from, until) = (range.from.0, range.until.0);
+            let history = range.history.to_string();
+            vec![format!("{from:.3}"), format!("{until:.3}"), history]
+        };
+        let earlier = backup.predecessors.iter();
+        let earlier = table_if_any(
+            &["RESTORABLE-FROM", "UNTIL", "HISTORY", "PREDECESSOR"],
+            earlier.map(|row| [cells(&row.range), vec![one_line(&row.cluster_id)]].concat()),
+        );
+        if backup.bases.is_empty() {
+            let none = "There is no base backup yet.\n".to_owned();
+            return sections([pairs(rows), none, earlier]);
+        }
+        let ranges = backup.restorable.iter().map(cells);
+        let bases = backup.bases.iter().map(|base| {
+            let revision = base.revision.map(|revision| revision.to_string());
+            vec![
+                base.name.clone(),
+                format!("{:.0}", base.time.0),
+                or_none(revision.or(base.tid.clone()).as_deref()),
+                bytes(Some(base.bytes)),
+                ago(base.verified.as_ref(), now),
+            ]
+        });
+        let is_zeo = backup.bases.iter().any(|base| base.tid.is_some());
+        let position = if is_zeo { "TID" } else { "REVISION" };
+        sections([
+            pairs(rows),
+            table(&["RESTORABLE-FROM", "UNTIL", "HISTORY"], ranges),
+            earlier,
+            table(&["BASE", "TIME", position, "SIZE", "VERIFIED"], bases),
+        ])
     }
-    let ranges = backup.restorable.iter().map(cells);
-    let bases = backup.bases.iter().map(|base| {
-        let revision = base.revision.map(|revision| revision.to_string());
-        vec![
-            base.name.clone(),
-            format!("{:.0}", base.time.0),
-            or_none(revision.or(base.tid.clone()).as_deref()),
-            bytes(Some(base.bytes)),
-            ago(base.verified.as_ref(), now),
-        ]
-    });
-    let is_zeo = backup.bases.iter().any(|base| base.tid.is_some());
-    let position = if is_zeo { "TID" } else { "REVISION" };
-    sections([
-        pairs(rows),
-        table(&["RESTORABLE-FROM", "UNTIL", "HISTORY"], ranges),
-        earlier,
-        table(&["BASE", "TIME", position, "SIZE", "VERIFIED"], bases),
-    ])
 }
 
 impl Render for ArchivesDocument {

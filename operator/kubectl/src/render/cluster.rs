@@ -12,72 +12,72 @@ use standby_api::{
 };
 
 use super::table::{NONE, or_none, pairs, section, table, yes_no};
-use super::{NO_CLUSTER, age, backups, locations, pending_requests};
+use super::{NO_CLUSTER, Render, age, backups, locations, pending_requests};
 use crate::cluster::condition;
-use crate::document::{Header, OperatorDocument, StatusDocument};
+use crate::document::{Header, ListDocument, OperatorDocument, StatusDocument};
 use crate::request::command;
 use crate::text::one_line;
 
 /// One cluster in full.
-pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
-    let status = &document.status;
-    let mut sections = vec![summary(document, now)];
-    sections.extend(conditions(status, now));
-    sections.extend(nodes(document, now));
-    sections.extend(locations::groups(&status.replica_groups));
-    sections.extend(locations::nodes(status));
-    sections.extend(
-        status
-            .site
-            .as_ref()
-            .and_then(|site| locations::sites(&site.sites)),
-    );
-    sections.extend(scrubs(&status.scrubs, now));
-    sections.extend(document.clients.iter().map(snippet));
-    sections.extend(options(&document.header, &status.options));
-    sections.extend(failovers(&status.failovers, now));
-    sections.extend(requests(&status.orders, now));
-    sections.extend(losses(&status.data_loss, now));
-    sections.join("\n")
+impl Render for StatusDocument {
+    fn render(&self, now: Timestamp) -> String {
+        let status = &self.status;
+        let mut sections = vec![summary(self, now)];
+        sections.extend(conditions(status, now));
+        sections.extend(nodes(self, now));
+        sections.extend(locations::groups(&status.replica_groups));
+        sections.extend(locations::nodes(status));
+        let site = status.site.as_ref();
+        sections.extend(site.and_then(|site| locations::sites(&site.sites)));
+        sections.extend(scrubs(&status.scrubs, now));
+        sections.extend(self.clients.iter().map(snippet));
+        sections.extend(options(&self.header, &status.options));
+        sections.extend(failovers(&status.failovers, now));
+        sections.extend(requests(&status.orders, now));
+        sections.extend(losses(&status.data_loss, now));
+        sections.join("\n")
+    }
 }
 
 /// One line for each cluster.
-pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
-    if documents.is_empty() {
-        return NO_CLUSTER.to_owned();
+impl Render for ListDocument<StatusDocument> {
+    fn render(&self, now: Timestamp) -> String {
+        if self.items.is_empty() {
+            return NO_CLUSTER.to_owned();
+        }
+        let rows = self.items.iter().map(|document| {
+            let status = &document.status;
+            let epoch = status.epoch.map(|epoch| epoch.to_string());
+            let created = document.created.map(|then| age(then, now));
+            vec![
+                document.header.namespace.clone(),
+                document.header.name.clone(),
+                condition_status(status, names::CONDITION_READY),
+                or_none(status.phase.as_deref()),
+                or_none(status.primary.as_deref()),
+                or_none(status.synchronous_standby.as_deref()),
+                or_none(status.nodes_ready.as_deref()),
+                condition_status(status, names::CONDITION_SAFE),
+                condition_status(status, CONDITION_BACKED_UP),
+                or_none(epoch.as_deref()),
+                or_none(created.as_deref()),
+            ]
+        });
+        let columns = [
+            "NAMESPACE",
+            "NAME",
+            "READY",
+            "STATUS",
+            "PRIMARY",
+            "SYNC-STANDBY",
+            "REPLICAS",
+            "SAFE",
+            "BACKED-UP",
+            "EPOCH",
+            "AGE",
+        ];
+        table(&columns, rows)
     }
-    let rows = documents.iter().map(|document| {
-        let status = &document.status;
-        let epoch = status.epoch.map(|epoch| epoch.to_string());
-        let created = document.created.map(|then| age(then, now));
-        vec![
-            document.header.namespace.clone(),
-            document.header.name.clone(),
-            condition_status(status, names::CONDITION_READY),
-            or_none(status.phase.as_deref()),
-            or_none(status.primary.as_deref()),
-            or_none(status.synchronous_standby.as_deref()),
-            or_none(status.nodes_ready.as_deref()),
-            condition_status(status, names::CONDITION_SAFE),
-            condition_status(status, CONDITION_BACKED_UP),
-            or_none(epoch.as_deref()),
-            or_none(created.as_deref()),
-        ]
-    });
-    let columns = [
-        "NAMESPACE",
-        "NAME",
-        "READY",
-        "STATUS",
-        "PRIMARY",
-        "SYNC-STANDBY",
-        "REPLICAS",
-        "SAFE",
-        "BACKED-UP",
-        "EPOCH",
-        "AGE",
-    ];
-    table(&columns, rows)
 }
 
 fn condition_status(status: &StandbyClusterStatus, kind: &str) -> String {

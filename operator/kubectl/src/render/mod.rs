@@ -19,10 +19,7 @@ use jiff::Timestamp;
 pub use change::outcome;
 pub use report::manifest;
 
-use crate::document::{
-    BackupsDocument, ChangeDocument, ListDocument, PlanDocument, ReportDocument, StatusDocument,
-    WhyDocument,
-};
+use crate::document::{ListDocument, PlanDocument, WhyDocument};
 
 /// A document with a human-readable form.
 pub trait Render {
@@ -30,66 +27,25 @@ pub trait Render {
     fn render(&self, now: Timestamp) -> String;
 }
 
-impl Render for StatusDocument {
-    fn render(&self, now: Timestamp) -> String {
-        cluster::status(self, now)
-    }
-}
-
-impl Render for ListDocument<StatusDocument> {
-    fn render(&self, now: Timestamp) -> String {
-        cluster::clusters(&self.items, now)
-    }
-}
-
-impl Render for PlanDocument {
-    fn render(&self, _: Timestamp) -> String {
-        plan::plan(self)
-    }
-}
-
 impl Render for ListDocument<PlanDocument> {
-    fn render(&self, _: Timestamp) -> String {
-        render_each(&self.items, plan::plan) + &plan::upgrade(&self.items)
-    }
-}
-
-impl Render for WhyDocument {
-    fn render(&self, _: Timestamp) -> String {
-        why::why(self)
+    fn render(&self, now: Timestamp) -> String {
+        render_each(&self.items, now) + &plan::upgrade(&self.items)
     }
 }
 
 impl Render for ListDocument<WhyDocument> {
-    fn render(&self, _: Timestamp) -> String {
-        render_each(&self.items, why::why)
-    }
-}
-
-impl Render for BackupsDocument {
     fn render(&self, now: Timestamp) -> String {
-        backups::backups(self, now)
-    }
-}
-
-impl Render for ChangeDocument {
-    fn render(&self, _: Timestamp) -> String {
-        change::change(self)
-    }
-}
-
-impl Render for ReportDocument {
-    fn render(&self, _: Timestamp) -> String {
-        report::report(self)
+        render_each(&self.items, now)
     }
 }
 
 /// Renders each item, separated by blank lines.
-fn render_each<T>(items: &[T], render: impl Fn(&T) -> String) -> String {
+fn render_each(items: &[impl Render], now: Timestamp) -> String {
     if items.is_empty() {
         return NO_CLUSTER.to_owned();
     }
-    items.iter().map(render).collect::<Vec<_>>().join("\n")
+    let texts: Vec<String> = items.iter().map(|item| item.render(now)).collect();
+    texts.join("\n")
 }
 
 /// The output for an empty list of clusters.

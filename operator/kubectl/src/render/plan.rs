@@ -1,47 +1,50 @@
 //! Renders `plan`.
 
+use jiff::Timestamp;
 use standby_api::{UpgradeState, UpgradeStatus};
 
 use super::cluster::{headline, options};
-use super::pending_requests;
 use super::table::{pairs, table};
+use super::{Render, pending_requests};
 use crate::document::PlanDocument;
 use crate::text::one_line;
 
 /// Renders the operator's next steps with their reasons.
-pub(super) fn plan(document: &PlanDocument) -> String {
-    let mut rows = vec![("Cluster", document.header.full_name())];
-    rows.extend(headline(document.phase.as_deref(), document.why.as_deref()));
-    if document.paused {
-        let text = "yes: no step is executed until `kubectl standby resume`";
-        rows.push(("Paused", text.into()));
+impl Render for PlanDocument {
+    fn render(&self, _: Timestamp) -> String {
+        let mut rows = vec![("Cluster", self.header.full_name())];
+        rows.extend(headline(self.phase.as_deref(), self.why.as_deref()));
+        if self.paused {
+            let text = "yes: no step is executed until `kubectl standby resume`";
+            rows.push(("Paused", text.into()));
+        }
+        let pending = pending_requests(&self.requests);
+        if !pending.is_empty() {
+            rows.push(("Requested", pending));
+        }
+        if !self.current {
+            let text = "the spec has changed since this plan was made";
+            rows.push(("Note", text.into()));
+        }
+        let next = match (self.next.is_empty(), self.paused) {
+            // The administrator may have something to do, which the row `Why` then names.
+            (true, _) => "\nThe operator plans no step.\n",
+            (false, true) => "\nSteps if resumed:\n",
+            (false, false) => "\nNext steps:\n",
+        };
+        let mut parts = vec![pairs(rows), next.to_owned()];
+        for (number, step) in self.next.iter().enumerate() {
+            let action = one_line(&step.action);
+            let why = one_line(&step.why);
+            parts.push(format!(
+                "{:>3}. {action}\n     because: {why}\n",
+                number + 1
+            ));
+        }
+        let options = options(&self.header, &self.options);
+        parts.extend(options.map(|options| format!("\n{options}")));
+        parts.concat()
     }
-    let pending = pending_requests(&document.requests);
-    if !pending.is_empty() {
-        rows.push(("Requested", pending));
-    }
-    if !document.current {
-        let text = "the spec has changed since this plan was made";
-        rows.push(("Note", text.into()));
-    }
-    let next = match (document.next.is_empty(), document.paused) {
-        // The administrator may have something to do, which the row `Why` then names.
-        (true, _) => "\nThe operator plans no step.\n",
-        (false, true) => "\nSteps if resumed:\n",
-        (false, false) => "\nNext steps:\n",
-    };
-    let mut parts = vec![pairs(rows), next.to_owned()];
-    for (number, step) in document.next.iter().enumerate() {
-        let action = one_line(&step.action);
-        let why = one_line(&step.why);
-        parts.push(format!(
-            "{:>3}. {action}\n     because: {why}\n",
-            number + 1
-        ));
-    }
-    let options = options(&document.header, &document.options);
-    parts.extend(options.map(|options| format!("\n{options}")));
-    parts.concat()
 }
 
 /// Renders each cluster's place in an upgrade of the node image, unless all have completed it.

@@ -1,19 +1,24 @@
 //! Renders a report's summary for the terminal, and its manifest.
 
+use jiff::Timestamp;
+
+use super::Render;
 use crate::document::{Omission, ReportDocument};
 
 /// The summary printed after the archive is written.
-pub(super) fn report(document: &ReportDocument) -> String {
-    let bytes: usize = document.files.iter().map(|file| file.bytes).sum();
-    format!(
-        "{}: wrote {} with {} files ({} KiB uncompressed)\nOmitted:\n{}Review the archive before \
-         sharing it; MANIFEST.txt lists its contents.\n",
-        document.header.full_name(),
-        document.archive.as_deref().unwrap_or("nothing"),
-        document.files.len(),
-        bytes.div_ceil(1024),
-        left_out(&document.left_out),
-    )
+impl Render for ReportDocument {
+    fn render(&self, _: Timestamp) -> String {
+        let bytes: usize = self.files.iter().map(|file| file.bytes).sum();
+        format!(
+            "{}: wrote {} with {} files ({} KiB uncompressed)\nOmitted:\n{}Review the archive before \
+             sharing it; MANIFEST.txt lists its contents.\n",
+            self.header.full_name(),
+            self.archive.as_deref().unwrap_or("nothing"),
+            self.files.len(),
+            bytes.div_ceil(1024),
+            left_out(&self.left_out),
+        )
+    }
 }
 
 /// The content of `MANIFEST.txt`.
