@@ -113,7 +113,7 @@ pub(super) fn summary(backup: &BackupStatus, now: Timestamp) -> String {
     )
 }
 
-fn ago(time: Option<&Time>, now: Timestamp) -> String {
+pub(super) fn ago(time: Option<&Time>, now: Timestamp) -> String {
     time.map_or("never".to_owned(), |time| {
         format!("{} ago", age(time.0, now))
     })

@@ -1,7 +1,6 @@
 //! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::CONDITION_BACKED_UP;
 use standby_api::migration::MirrorStatus;
 use standby_api::profile::Snippet;
@@ -199,19 +198,12 @@ fn operators(operators: Option<&[OperatorDocument]>, now: Timestamp) -> Option<S
             let holder = or_none(operator.holder.as_deref());
             return format!("{namespace}/{holder} is the leader");
         }
-        let since = operator
-            .renewed
-            .map(|last| format!(" for {}", age(last, now)));
-        let since = since.unwrap_or_default();
+        let renewed = operator.renewed;
+        let since = renewed.map_or_default(|last| format!(" for {}", age(last, now)));
         format!("{namespace}: NO LEADER{since}: {warning}")
     };
-    Some(
-        operators
-            .iter()
-            .map(describe)
-            .collect::<Vec<_>>()
-            .join("; "),
-    )
+    let described: Vec<String> = operators.iter().map(describe).collect();
+    Some(described.join("; "))
 }
 
 fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> Option<String> {
@@ -264,18 +256,14 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> Option<String> {
 }
 
 fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
-    let ago = |time: &Option<Time>| match time {
-        Some(time) => format!("{} ago", age(time.0, now)),
-        None => "never".to_owned(),
-    };
     let rows = scrubs.iter().map(|scrub| {
         let progress = scrub.progress_percent.map(|percent| format!("{percent}%"));
         vec![
             scrub.name.clone(),
             or_none(progress.as_deref()),
-            ago(&scrub.last_clean_time),
+            backups::ago(scrub.last_clean_time.as_ref(), now),
             yes_no(scrub.damaged),
-            ago(&scrub.last_damage_time),
+            backups::ago(scrub.last_damage_time.as_ref(), now),
             scrub.findings.join("; "),
         ]
     });
@@ -296,12 +284,9 @@ fn snippet(snippet: &Snippet) -> String {
     } else {
         "read-write"
     };
-    let note = snippet.note.as_ref().map(|note| format!(" ({note})"));
-    let heading = format!(
-        "{}, {access}{}:\n",
-        snippet.format,
-        note.unwrap_or_default()
-    );
+    let note = snippet.note.as_ref();
+    let note = note.map_or_default(|note| format!(" ({note})"));
+    let heading = format!("{}, {access}{note}:\n", snippet.format);
     let lines = snippet.text.lines().map(|line| format!("  {line}\n"));
     std::iter::once(heading).chain(lines).collect()
 }

@@ -5,7 +5,7 @@ use standby_api::Interface;
 use standby_diagnosis::top::{Load, Row, Table};
 use standby_diagnosis::usage::{Size, Usage};
 
-use super::table::{NONE, or_none, pairs, table};
+use super::table::{NONE, or_none, pairs, section};
 use super::{Render, locations};
 use crate::diagnosis::{TopDocument, UsageDocument};
 use crate::text::one_line;
@@ -48,11 +48,7 @@ pub(super) fn sections(sections: impl IntoIterator<Item = String>) -> String {
 }
 
 pub(super) fn table_if_any(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let rows: Vec<_> = rows.collect();
-    if rows.is_empty() {
-        return String::new();
-    }
-    table(header, rows)
+    section(header, rows).unwrap_or_default()
 }
 
 pub(super) fn warnings(texts: impl Iterator<Item = String>) -> String {
@@ -68,7 +64,7 @@ impl UsageDocument {
             (None, tid) => format!("transaction {}", or_none(tid.as_deref())),
         };
         let used = self.usage.database_bytes;
-        let quota = self.usage.quota_bytes.map(|quota| {
+        let quota = self.usage.quota_bytes.map_or_default(|quota| {
             let percent = u128::from(used) * 100 / u128::from(quota.max(1));
             format!(", {percent}% of the quota of {}", bytes(quota))
         });
@@ -79,7 +75,7 @@ impl UsageDocument {
         let versions = total.history_versions;
         pairs([
             ("Cluster", format!("{name}, read on {node} at {position}")),
-            ("Database", bytes(used) + &quota.unwrap_or_default()),
+            ("Database", bytes(used) + &quota),
             ("Live █", format!("{live} in {} {keys}", total.keys)),
             ("History ░", format!("{history} in {versions} versions")),
         ])

@@ -3,7 +3,7 @@
 use standby_api::site::{FeedSiteStatus, SiteRole, SiteStatus};
 use standby_api::{GroupNodeStatus, GroupStatus, StandbyClusterStatus};
 
-use super::table::{NONE, or_none, table, yes_no};
+use super::table::{NONE, or_none, section, yes_no};
 use crate::cluster::members;
 
 /// The replica groups.
@@ -28,7 +28,7 @@ pub(super) fn groups(groups: &[GroupStatus]) -> Option<String> {
         "STATE",
         "MESSAGE",
     ];
-    (!groups.is_empty()).then(|| table(&columns, groups.iter().map(row)))
+    section(&columns, groups.iter().map(row))
 }
 
 /// The nodes of a replica cluster and of replica groups.
@@ -57,9 +57,7 @@ pub(super) fn nodes(status: &StandbyClusterStatus) -> Option<String> {
         "ZONE",
         "REASON",
     ];
-    members(status)
-        .next()
-        .map(|_| table(&columns, members(status).map(row)))
+    section(&columns, members(status).map(row))
 }
 
 /// The summary's lines about this cluster's role among its sites.
@@ -93,7 +91,7 @@ pub(super) fn sites(sites: &[FeedSiteStatus]) -> Option<String> {
         ]
     };
     let columns = ["SITE", "CONNECTED", "BEHIND", "CERTIFICATE-EXPIRES"];
-    (!sites.is_empty()).then(|| table(&columns, sites.iter().map(row)))
+    section(&columns, sites.iter().map(row))
 }
 
 fn seconds(ms: Option<i64>) -> String {
