@@ -8,15 +8,13 @@ use serde::Serialize;
 use standby_api::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
-    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Report, Selection, Status,
-    Verb,
+    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Selection, Status, Verb,
 };
 use crate::client::{ApiClient, apply, report, watch};
 use crate::cluster::owns_node;
 use crate::document::{BackupsDocument, ListDocument, PlanDocument, StatusDocument, WhyDocument};
 use crate::error::{Error, Result};
 use crate::output::{Output, note};
-use crate::progress::ProgressLine;
 use crate::render::Render;
 use crate::request::{self, Approval, Change, DataLossApproval, Request};
 use crate::transfer::maintenance;
@@ -67,7 +65,9 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
         Verb::Sidecar(args) => sidecar::print(client, &args, output).await.map(|()| 0),
         Verb::Selftest(args) => Box::pin(selftest::run(client, &args, output)).await,
-        Verb::Report(args) => write_report(client, &args, output).await,
+        Verb::Report(args) => output
+            .document(&Box::pin(report::report(client, &args)).await?)
+            .map(|()| 0),
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
             if args.unowned || args.delete.is_some() {
@@ -134,23 +134,6 @@ where
         let cluster = client.find(selection.cluster.as_deref()).await?;
         output.document(&document(&cluster))?;
     }
-    Ok(0)
-}
-
-async fn write_report<W: Write>(
-    client: &ApiClient,
-    args: &Report,
-    output: &mut Output<W>,
-) -> Result<u8> {
-    let cluster = client.find(args.cluster.as_deref()).await?;
-    let options = report::ReportOptions {
-        log_lines: args.log_lines,
-        operator_namespace: args.operator_namespace.clone(),
-    };
-    let now = Timestamp::now();
-    let _progress = ProgressLine::start("collecting objects and logs");
-    let document = report::report(client, &cluster, &options, now, args.file.as_deref()).await?;
-    output.document(&document)?;
     Ok(0)
 }
 

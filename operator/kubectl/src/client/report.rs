@@ -1,6 +1,7 @@
 //! Collects a report: everything about one cluster that the user may read, and a list of what could
 //! not be read.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
@@ -11,44 +12,34 @@ use serde_json::{Value, json};
 use standby_api::{StandbyCluster, names};
 
 use super::{ApiCall, ApiClient};
+use crate::cli::Report;
 use crate::document::{
     Header, Omission, PlanDocument, ReportDocument, StatusDocument, WhyDocument,
 };
 use crate::error::{Error, Result};
 use crate::limits;
 use crate::output::yaml;
+use crate::progress::ProgressLine;
 use crate::render::Render;
 use crate::report::{Entry, pack, redact, standard_omissions};
 
 /// The fields of a Kubernetes Node's spec that a report includes.
 const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
 
-/// Options for collecting a report.
-#[derive(Clone, Debug)]
-pub struct ReportOptions {
-    /// Number of lines to collect from each log.
-    pub log_lines: i64,
-    /// The operator's namespace, used if pods cannot be listed across all namespaces.
-    pub operator_namespace: String,
-}
-
 /// Collects a report and writes its archive.
-pub async fn report(
-    client: &ApiClient,
-    cluster: &StandbyCluster,
-    options: &ReportOptions,
-    now: Timestamp,
-    file: Option<&Path>,
-) -> Result<ReportDocument> {
+pub async fn report(client: &ApiClient, args: &Report) -> Result<ReportDocument> {
+    let cluster = &client.find(args.cluster.as_deref()).await?;
+    let now = Timestamp::now();
+    let _progress = ProgressLine::start("collecting objects and logs");
     let mut collector = Collector {
         client,
         cluster: cluster.name_any(),
         namespace: cluster.namespace().unwrap_or_default(),
-        log_lines: options.log_lines,
+        log_lines: args.log_lines,
         entries: Vec::new(),
         left_out: standard_omissions(),
     };
-    collector.collect(cluster, options, now).await;
+    collector.collect(cluster, args, now).await;
     let header = Header::of("Report", cluster);
     let stamp = now.strftime("%Y%m%dT%H%M%SZ");
     let directory = format!(
@@ -57,10 +48,8 @@ pub async fn report(
     );
     let mut document = pack::document(header, now, &collector.entries, collector.left_out);
     let bytes = pack::archive(&directory, &document, &collector.entries)?;
-    let path = file.map_or_else(
-        || PathBuf::from(format!("{directory}.zip")),
-        Path::to_path_buf,
-    );
+    let default_path = || PathBuf::from(format!("{directory}.zip"));
+    let path = args.file.clone().unwrap_or_else(default_path);
     save(&path, &bytes).map_err(|source| Error::File {
         path: path.clone(),
         source,
@@ -92,7 +81,7 @@ struct Collector<'a> {
 }
 
 impl Collector<'_> {
-    async fn collect(&mut self, cluster: &StandbyCluster, options: &ReportOptions, now: Timestamp) {
+    async fn collect(&mut self, cluster: &StandbyCluster, args: &Report, now: Timestamp) {
         self.rendered(cluster, now).await;
         self.objects().await;
         let pods = self.pods().await;
@@ -101,7 +90,7 @@ impl Collector<'_> {
         for pod in &pods {
             self.logs(pod, "nodes").await;
         }
-        self.operator(&options.operator_namespace).await;
+        self.operator(&args.operator_namespace).await;
         self.versions().await;
     }
 
@@ -263,10 +252,7 @@ impl Collector<'_> {
 
     /// Adds the current and previous log of each container in a pod.
     async fn logs(&mut self, pod: &Value, directory: &str) {
-        let name = pod["metadata"]["name"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
+        let name = pod["metadata"]["name"].as_str().unwrap_or_default();
         let namespace = pod["metadata"]["namespace"].as_str();
         let namespace = namespace.unwrap_or(&self.namespace).to_owned();
         for container in super::items(&pod["status"]["containerStatuses"]) {
@@ -317,12 +303,10 @@ impl Collector<'_> {
         };
         let pods = items(&list);
         self.object("operator/pods.yaml", "pods of the operator", list);
-        let mut namespaces: Vec<String> = pods
+        let namespaces: BTreeSet<&str> = pods
             .iter()
-            .filter_map(|pod| pod["metadata"]["namespace"].as_str().map(String::from))
+            .filter_map(|pod| pod["metadata"]["namespace"].as_str())
             .collect();
-        namespaces.sort();
-        namespaces.dedup();
         if namespaces.is_empty() {
             self.omit("the operator", &"no operator pod was found");
         }

@@ -89,12 +89,7 @@ fn walk(value: &mut Value) {
     match value {
         Value::Object(fields) => redact_fields(fields),
         Value::Array(items) => items.iter_mut().for_each(walk),
-        Value::String(string) => {
-            let redacted = text(string);
-            if redacted != *string {
-                *string = redacted;
-            }
-        }
+        Value::String(string) => *string = text(string),
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
