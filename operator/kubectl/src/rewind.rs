@@ -5,7 +5,6 @@ mod flags;
 mod route;
 mod scratch;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -31,7 +30,7 @@ use crate::diagnosis::activity;
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::ACTIVITY_WINDOW;
-use crate::output::{Output, note};
+use crate::output::note;
 use crate::request::check_confirmation;
 use crate::terminal::interrupted;
 
@@ -55,15 +54,7 @@ pub(crate) struct RewindDocument {
     pub undo: Option<String>,
 }
 
-pub(crate) async fn run<W: Write>(
-    api: &ApiClient,
-    args: &Rewind,
-    output: &mut Output<W>,
-) -> Result<()> {
-    output.document(&Box::pin(rewind(api, args)).await?)
-}
-
-async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
+pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     let cluster = api.find(Some(&args.cluster)).await?;
     let advice = Advice::new(&cluster, args);
     check_flags(&cluster, args)?;

@@ -44,30 +44,25 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         }) => {
             let cluster = client.find(selection.cluster.as_deref()).await?;
             Box::pin(watch::watch(client, cluster, output)).await?;
-            Ok(0)
         }
         Verb::Status(Status { selection, .. }) => {
             let operators = client.operators(Timestamp::now()).await;
             let document =
                 |cluster: &StandbyCluster| StatusDocument::new(cluster, operators.clone());
-            print(client, &selection, "Status", document, output).await
+            print(client, &selection, "Status", document, output).await?;
         }
-        Verb::Plan(selection) => print(client, &selection, "Plan", PlanDocument::new, output).await,
-        Verb::Why(selection) => print(client, &selection, "Why", WhyDocument::new, output).await,
-        Verb::Usage(args) => output
-            .document(&diagnosis::usage(client, &args).await?)
-            .map(|()| 0),
+        Verb::Plan(args) => print(client, &args, "Plan", PlanDocument::new, output).await?,
+        Verb::Why(args) => print(client, &args, "Why", WhyDocument::new, output).await?,
+        Verb::Usage(args) => output.document(&diagnosis::usage(client, &args).await?)?,
         Verb::Top(args) => {
             let document = diagnosis::top(client, &args).await?;
             output.document(&document)?;
-            Ok(u8::from(!document.missing.is_empty()))
+            return Ok(u8::from(!document.missing.is_empty()));
         }
-        Verb::Connect(args) => connect::run(client, &args, output).await.map(|()| 0),
-        Verb::Sidecar(args) => sidecar::print(client, &args, output).await.map(|()| 0),
-        Verb::Selftest(args) => Box::pin(selftest::run(client, &args, output)).await,
-        Verb::Report(args) => output
-            .document(&Box::pin(report::report(client, &args)).await?)
-            .map(|()| 0),
+        Verb::Connect(args) => connect::run(client, &args, output).await?,
+        Verb::Sidecar(args) => sidecar::print(client, &args, output).await?,
+        Verb::Selftest(args) => return Box::pin(selftest::run(client, &args, output)).await,
+        Verb::Report(args) => output.document(&Box::pin(report::report(client, &args)).await?)?,
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
             if args.unowned || args.delete.is_some() {
@@ -75,44 +70,33 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
             } else {
                 output.document(&BackupsDocument::new(&cluster)?)?;
             }
-            Ok(0)
         }
         Verb::Restore(args) => {
             let outcome = Box::pin(restore::restore(client, &args, output)).await?;
-            Ok(outcome.map_or(0, exit_code))
+            return Ok(outcome.map_or(0, exit_code));
         }
-        Verb::Rewind(args) => rewind::run(client, &args, output).await.map(|()| 0),
-        Verb::Cutover(args) => output
-            .document(&cutover::run(client, &args).await?)
-            .map(|()| 0),
-        Verb::Import(args) => output
-            .document(&Box::pin(transfer::import(client, &args)).await?)
-            .map(|()| 0),
-        Verb::Export(args) => output
-            .document(&transfer::export(client, &args).await?)
-            .map(|()| 0),
-        Verb::EndImport { cluster } => output
-            .document(&maintenance::end_import(client, &cluster).await?)
-            .map(|()| 0),
+        Verb::Rewind(args) => output.document(&Box::pin(rewind::run(client, &args)).await?)?,
+        Verb::Cutover(args) => output.document(&cutover::run(client, &args).await?)?,
+        Verb::Import(args) => output.document(&Box::pin(transfer::import(client, &args)).await?)?,
+        Verb::Export(args) => output.document(&transfer::export(client, &args).await?)?,
+        Verb::EndImport { cluster } => {
+            output.document(&maintenance::end_import(client, &cluster).await?)?;
+        }
         Verb::Check(args) => {
             let document = maintenance::check(client, &args).await?;
-            output
-                .document(&document)
-                .map(|()| u8::from(!document.result.ok))
+            output.document(&document)?;
+            return Ok(u8::from(!document.result.ok));
         }
-        Verb::Pack(args) => output
-            .document(&maintenance::pack(client, &args).await?)
-            .map(|()| 0),
-        Verb::SiteManifest(args) => site_manifest::print(client, &args, output)
-            .await
-            .map(|()| 0),
+        Verb::Pack(args) => output.document(&maintenance::pack(client, &args).await?)?,
+        Verb::SiteManifest(args) => site_manifest::print(client, &args, output).await?,
         // Handled earlier, because it needs no API server.
-        Verb::Completion { .. } => Ok(0),
+        Verb::Completion { .. } => {}
         change => {
             let (cluster, request, flags) = parse_request(client, change).await?;
-            submit(client, cluster.as_deref(), request, &flags, output).await
+            return submit(client, cluster.as_deref(), request, &flags, output).await;
         }
     }
+    Ok(0)
 }
 
 async fn print<W: Write, D>(
@@ -121,7 +105,7 @@ async fn print<W: Write, D>(
     kind: &str,
     document: impl Fn(&StandbyCluster) -> D,
     output: &mut Output<W>,
-) -> Result<u8>
+) -> Result<()>
 where
     D: Serialize + Render,
     ListDocument<D>: Render,
@@ -129,19 +113,17 @@ where
     if selection.all_namespaces {
         let all = client.list(None).await?;
         let items = all.iter().map(document).collect();
-        output.document(&ListDocument::new(kind, items))?;
+        output.document(&ListDocument::new(kind, items))
     } else {
         let cluster = client.find(selection.cluster.as_deref()).await?;
-        output.document(&document(&cluster))?;
+        output.document(&document(&cluster))
     }
-    Ok(0)
 }
 
-/// Converts a modifying verb into its cluster, request and flags.
-async fn parse_request(
-    client: &ApiClient,
-    verb: Verb,
-) -> Result<(Option<String>, Request, ApplyFlags)> {
+/// The cluster, request and flags of a modifying verb.
+type Submission = (Option<String>, Request, ApplyFlags);
+
+async fn parse_request(client: &ApiClient, verb: Verb) -> Result<Submission> {
     Ok(match verb {
         Verb::Switchover(args) => (
             args.cluster,
@@ -259,10 +241,7 @@ async fn cluster_of(client: &ApiClient, nodes: &[String]) -> Result<String> {
     owner.map_or(by_name, |cluster| Ok(cluster.name_any()))
 }
 
-async fn promote_site(
-    client: &ApiClient,
-    args: PromoteSite,
-) -> Result<(Option<String>, Request, ApplyFlags)> {
+async fn promote_site(client: &ApiClient, args: PromoteSite) -> Result<Submission> {
     let request = match (args.token, args.confirm, args.reason) {
         (Some(token), ..) => Request::PromoteSite(token),
         (None, Some(confirm), Some(reason)) if args.accept_data_loss => {
@@ -277,10 +256,7 @@ async fn promote_site(
     Ok((Some(args.cluster), request, args.flags))
 }
 
-async fn promote(
-    client: &ApiClient,
-    args: Promote,
-) -> Result<(Option<String>, Request, ApplyFlags)> {
+async fn promote(client: &ApiClient, args: Promote) -> Result<Submission> {
     let loss = match (args.loses_up_to, args.confirm, args.reason) {
         (Some(loses_up_to), Some(confirm), Some(reason)) if args.accept_data_loss => {
             let by = client.user_name().await?;
@@ -303,10 +279,7 @@ async fn promote(
     Ok((Some(args.cluster), request, args.flags))
 }
 
-async fn recover(
-    client: &ApiClient,
-    args: Recover,
-) -> Result<(Option<String>, Request, ApplyFlags)> {
+async fn recover(client: &ApiClient, args: Recover) -> Result<Submission> {
     let by = client.user_name().await?;
     let approval = Approval {
         confirm: args.confirm,
