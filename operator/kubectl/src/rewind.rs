@@ -19,7 +19,6 @@ use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
-use self::advice::Advice;
 use self::route::Route;
 use self::scratch::Scratch;
 use crate::cli::Rewind;
@@ -56,7 +55,6 @@ pub(crate) struct RewindDocument {
 
 pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     let cluster = api.find(Some(&args.cluster)).await?;
-    let advice = Advice::new(&cluster, args);
     check_flags(&cluster, args)?;
     if let Some(confirm) = &args.confirm {
         check_confirmation(&cluster, confirm)?;
@@ -71,7 +69,6 @@ pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument
             args,
             cluster: &cluster,
             copy,
-            advice: &advice,
         };
         let (mut report, file) = if cluster.spec.interface == Interface::Zeo {
             (Box::pin(run.zeo()).await?, None)
@@ -90,7 +87,7 @@ pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument
             dry_run: !args.apply,
             time: args.time,
             from: copy.map(full_name),
-            undo: advice.undo(&report, file.as_deref()),
+            undo: run.undo(&report, file.as_deref()),
             file: file.map(|path| path.display().to_string()),
             report,
         })
@@ -189,7 +186,6 @@ struct Run<'a> {
     cluster: &'a StandbyCluster,
     /// The cluster that `--from` names, or the scratch copy.
     copy: Option<&'a StandbyCluster>,
-    advice: &'a Advice<'a>,
 }
 
 impl<'a> Run<'a> {
@@ -231,7 +227,7 @@ impl<'a> Run<'a> {
         let message = "interrupted; a rewind commits all or nothing, and the same command without \
                        --apply shows which";
         let result = until_interrupted(work, message).await;
-        result.map_err(|cause| self.advice.explain(cause, None))
+        result.map_err(|cause| self.explain(cause, None))
     }
 
     async fn login(&self, cluster: &StandbyCluster) -> Result<Option<Login>> {
@@ -244,9 +240,7 @@ impl<'a> Run<'a> {
     async fn other_clients(&self, login: Option<Login>) -> Result<Option<String>> {
         let keys = match flags::saved_file(self.args) {
             _ if self.args.with_clients => return Ok(None),
-            Some((file, _)) => {
-                Keys::of_file(file).map_err(|cause| self.advice.explain(cause, None))?
-            }
+            Some((file, _)) => Keys::of_file(file).map_err(|cause| self.explain(cause, None))?,
             None => flags::keys(self.args).expect("the flags were checked"),
         };
         let prefix = match keys {
@@ -311,8 +305,7 @@ impl<'a> Run<'a> {
             ));
         }
         let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
-        let report =
-            applied.map_err(|cause| self.advice.explain(cause, file_to_apply.as_deref()))?;
+        let report = applied.map_err(|cause| self.explain(cause, file_to_apply.as_deref()))?;
         Ok((report, file))
     }
 
@@ -342,6 +335,6 @@ impl<'a> Run<'a> {
             };
             until_interrupted(etcd.compare(request), message).await
         };
-        planned.map_err(|cause| self.advice.explain(cause, None))
+        planned.map_err(|cause| self.explain(cause, None))
     }
 }

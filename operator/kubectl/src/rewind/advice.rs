@@ -3,26 +3,16 @@
 use std::path::Path;
 
 use kube::ResourceExt;
-use standby_api::{Interface, StandbyCluster};
+use standby_api::Interface;
 use standby_rewind::etcd::Direction;
 use standby_rewind::{Error as Cause, Report};
 
-use super::flags;
-use crate::cli::Rewind;
+use super::{Run, flags};
 use crate::cluster::full_name;
 use crate::error::Error;
 use crate::output::quoted;
 
-pub(super) struct Advice<'a> {
-    cluster: &'a StandbyCluster,
-    args: &'a Rewind,
-}
-
-impl<'a> Advice<'a> {
-    pub fn new(cluster: &'a StandbyCluster, args: &'a Rewind) -> Self {
-        Self { cluster, args }
-    }
-
+impl Run<'_> {
     /// The command that applies a rewind to `target`, which is given as flags.
     fn command(&self, target: &str) -> String {
         let name = full_name(self.cluster);
