@@ -5,7 +5,6 @@ mod flags;
 mod route;
 mod scratch;
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -20,18 +19,17 @@ use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
-use self::advice::Advice;
 use self::route::Route;
 use self::scratch::Scratch;
 use crate::cli::Rewind;
 use crate::client::ApiClient;
-use crate::cluster::{condition, full_name};
+use crate::cluster::{condition, declined, full_name, refused};
 use crate::connect::login;
 use crate::diagnosis::activity;
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::ACTIVITY_WINDOW;
-use crate::output::{Output, note};
+use crate::output::note;
 use crate::request::check_confirmation;
 use crate::terminal::interrupted;
 
@@ -55,17 +53,8 @@ pub(crate) struct RewindDocument {
     pub undo: Option<String>,
 }
 
-pub(crate) async fn run<W: Write>(
-    api: &ApiClient,
-    args: &Rewind,
-    output: &mut Output<W>,
-) -> Result<()> {
-    output.document(&Box::pin(rewind(api, args)).await?)
-}
-
-async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
+pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
     let cluster = api.find(Some(&args.cluster)).await?;
-    let advice = Advice::new(&cluster, args);
     check_flags(&cluster, args)?;
     if let Some(confirm) = &args.confirm {
         check_confirmation(&cluster, confirm)?;
@@ -80,7 +69,6 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
             args,
             cluster: &cluster,
             copy,
-            advice: &advice,
         };
         let (mut report, file) = if cluster.spec.interface == Interface::Zeo {
             (Box::pin(run.zeo()).await?, None)
@@ -99,7 +87,7 @@ async fn rewind(api: &ApiClient, args: &Rewind) -> Result<RewindDocument> {
             dry_run: !args.apply,
             time: args.time,
             from: copy.map(full_name),
-            undo: advice.undo(&report, file.as_deref()),
+            undo: run.undo(&report, file.as_deref()),
             file: file.map(|path| path.display().to_string()),
             report,
         })
@@ -173,10 +161,9 @@ fn check_restored(copy: &StandbyCluster) -> Result<()> {
         Some(restored) => format!("{}: {}", restored.reason, restored.message),
         None => "its restore has not been reported".to_owned(),
     };
-    Err(Error::Refused {
-        why: format!("--from {} is not restored: {why}", full_name(copy)),
-        suggestion: Some("wait for its restore, or restore a copy under a new name".to_owned()),
-    })
+    let why = format!("--from {} is not restored: {why}", full_name(copy));
+    let suggestion = "wait for its restore, or restore a copy under a new name";
+    Err(refused(why, suggestion))
 }
 
 /// Runs `work`, or fails with `message` when a signal arrives. Dropping `work` then removes its
@@ -199,7 +186,6 @@ struct Run<'a> {
     cluster: &'a StandbyCluster,
     /// The cluster that `--from` names, or the scratch copy.
     copy: Option<&'a StandbyCluster>,
-    advice: &'a Advice<'a>,
 }
 
 impl<'a> Run<'a> {
@@ -241,7 +227,7 @@ impl<'a> Run<'a> {
         let message = "interrupted; a rewind commits all or nothing, and the same command without \
                        --apply shows which";
         let result = until_interrupted(work, message).await;
-        result.map_err(|cause| self.advice.explain(cause, None))
+        result.map_err(|cause| self.explain(cause, None))
     }
 
     async fn login(&self, cluster: &StandbyCluster) -> Result<Option<Login>> {
@@ -254,9 +240,7 @@ impl<'a> Run<'a> {
     async fn other_clients(&self, login: Option<Login>) -> Result<Option<String>> {
         let keys = match flags::saved_file(self.args) {
             _ if self.args.with_clients => return Ok(None),
-            Some((file, _)) => {
-                Keys::of_file(file).map_err(|cause| self.advice.explain(cause, None))?
-            }
+            Some((file, _)) => Keys::of_file(file).map_err(|cause| self.explain(cause, None))?,
             None => flags::keys(self.args).expect("the flags were checked"),
         };
         let prefix = match keys {
@@ -298,8 +282,7 @@ impl<'a> Run<'a> {
         etcd.skips_conflicts = self.args.skip_conflicts;
         let mut obstacle = Box::pin(self.other_clients(login)).await?;
         if let Some(why) = obstacle.take_if(|_| self.args.apply) {
-            let suggestion = None;
-            return Err(Error::Refused { why, suggestion });
+            return Err(declined(why));
         }
         let plan = self.plan(&mut etcd).await?;
         let file_to_apply = plan.file().map(Path::to_owned);
@@ -322,8 +305,7 @@ impl<'a> Run<'a> {
             ));
         }
         let applied = until_interrupted(etcd.apply(plan), "interrupted").await;
-        let report =
-            applied.map_err(|cause| self.advice.explain(cause, file_to_apply.as_deref()))?;
+        let report = applied.map_err(|cause| self.explain(cause, file_to_apply.as_deref()))?;
         Ok((report, file))
     }
 
@@ -353,6 +335,6 @@ impl<'a> Run<'a> {
             };
             until_interrupted(etcd.compare(request), message).await
         };
-        planned.map_err(|cause| self.advice.explain(cause, None))
+        planned.map_err(|cause| self.explain(cause, None))
     }
 }

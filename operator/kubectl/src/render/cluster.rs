@@ -1,7 +1,6 @@
 //! Renders `status`: one cluster in full, or one line per cluster.
 
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::CONDITION_BACKED_UP;
 use standby_api::migration::MirrorStatus;
 use standby_api::profile::Snippet;
@@ -12,72 +11,72 @@ use standby_api::{
 };
 
 use super::table::{NONE, or_none, pairs, section, table, yes_no};
-use super::{NO_CLUSTER, age, backups, locations, pending_requests};
+use super::{NO_CLUSTER, Render, age, backups, locations, pending_requests};
 use crate::cluster::condition;
-use crate::document::{Header, OperatorDocument, StatusDocument};
+use crate::document::{Header, ListDocument, OperatorDocument, StatusDocument};
 use crate::request::command;
 use crate::text::one_line;
 
 /// One cluster in full.
-pub(super) fn status(document: &StatusDocument, now: Timestamp) -> String {
-    let status = &document.status;
-    let mut sections = vec![summary(document, now)];
-    sections.extend(conditions(status, now));
-    sections.extend(nodes(document, now));
-    sections.extend(locations::groups(&status.replica_groups));
-    sections.extend(locations::nodes(status));
-    sections.extend(
-        status
-            .site
-            .as_ref()
-            .and_then(|site| locations::sites(&site.sites)),
-    );
-    sections.extend(scrubs(&status.scrubs, now));
-    sections.extend(document.clients.iter().map(snippet));
-    sections.extend(options(&document.header, &status.options));
-    sections.extend(failovers(&status.failovers, now));
-    sections.extend(requests(&status.orders, now));
-    sections.extend(losses(&status.data_loss, now));
-    sections.join("\n")
+impl Render for StatusDocument {
+    fn render(&self, now: Timestamp) -> String {
+        let status = &self.status;
+        let mut sections = vec![summary(self, now)];
+        sections.extend(conditions(status, now));
+        sections.extend(nodes(self, now));
+        sections.extend(locations::groups(&status.replica_groups));
+        sections.extend(locations::nodes(status));
+        let site = status.site.as_ref();
+        sections.extend(site.and_then(|site| locations::sites(&site.sites)));
+        sections.extend(scrubs(&status.scrubs, now));
+        sections.extend(self.clients.iter().map(snippet));
+        sections.extend(options(&self.header, &status.options));
+        sections.extend(failovers(&status.failovers, now));
+        sections.extend(requests(&status.orders, now));
+        sections.extend(losses(&status.data_loss, now));
+        sections.join("\n")
+    }
 }
 
 /// One line for each cluster.
-pub(super) fn clusters(documents: &[StatusDocument], now: Timestamp) -> String {
-    if documents.is_empty() {
-        return NO_CLUSTER.to_owned();
+impl Render for ListDocument<StatusDocument> {
+    fn render(&self, now: Timestamp) -> String {
+        if self.items.is_empty() {
+            return NO_CLUSTER.to_owned();
+        }
+        let rows = self.items.iter().map(|document| {
+            let status = &document.status;
+            let epoch = status.epoch.map(|epoch| epoch.to_string());
+            let created = document.created.map(|then| age(then, now));
+            vec![
+                document.header.namespace.clone(),
+                document.header.name.clone(),
+                condition_status(status, names::CONDITION_READY),
+                or_none(status.phase.as_deref()),
+                or_none(status.primary.as_deref()),
+                or_none(status.synchronous_standby.as_deref()),
+                or_none(status.nodes_ready.as_deref()),
+                condition_status(status, names::CONDITION_SAFE),
+                condition_status(status, CONDITION_BACKED_UP),
+                or_none(epoch.as_deref()),
+                or_none(created.as_deref()),
+            ]
+        });
+        let columns = [
+            "NAMESPACE",
+            "NAME",
+            "READY",
+            "STATUS",
+            "PRIMARY",
+            "SYNC-STANDBY",
+            "REPLICAS",
+            "SAFE",
+            "BACKED-UP",
+            "EPOCH",
+            "AGE",
+        ];
+        table(&columns, rows)
     }
-    let rows = documents.iter().map(|document| {
-        let status = &document.status;
-        let epoch = status.epoch.map(|epoch| epoch.to_string());
-        let created = document.created.map(|then| age(then, now));
-        vec![
-            document.header.namespace.clone(),
-            document.header.name.clone(),
-            condition_status(status, names::CONDITION_READY),
-            or_none(status.phase.as_deref()),
-            or_none(status.primary.as_deref()),
-            or_none(status.synchronous_standby.as_deref()),
-            or_none(status.nodes_ready.as_deref()),
-            condition_status(status, names::CONDITION_SAFE),
-            condition_status(status, CONDITION_BACKED_UP),
-            or_none(epoch.as_deref()),
-            or_none(created.as_deref()),
-        ]
-    });
-    let columns = [
-        "NAMESPACE",
-        "NAME",
-        "READY",
-        "STATUS",
-        "PRIMARY",
-        "SYNC-STANDBY",
-        "REPLICAS",
-        "SAFE",
-        "BACKED-UP",
-        "EPOCH",
-        "AGE",
-    ];
-    table(&columns, rows)
 }
 
 fn condition_status(status: &StandbyClusterStatus, kind: &str) -> String {
@@ -199,19 +198,12 @@ fn operators(operators: Option<&[OperatorDocument]>, now: Timestamp) -> Option<S
             let holder = or_none(operator.holder.as_deref());
             return format!("{namespace}/{holder} is the leader");
         }
-        let since = operator
-            .renewed
-            .map(|last| format!(" for {}", age(last, now)));
-        let since = since.unwrap_or_default();
+        let renewed = operator.renewed;
+        let since = renewed.map_or_default(|last| format!(" for {}", age(last, now)));
         format!("{namespace}: NO LEADER{since}: {warning}")
     };
-    Some(
-        operators
-            .iter()
-            .map(describe)
-            .collect::<Vec<_>>()
-            .join("; "),
-    )
+    let described: Vec<String> = operators.iter().map(describe).collect();
+    Some(described.join("; "))
 }
 
 fn conditions(status: &StandbyClusterStatus, now: Timestamp) -> Option<String> {
@@ -264,18 +256,14 @@ fn nodes(document: &StatusDocument, now: Timestamp) -> Option<String> {
 }
 
 fn scrubs(scrubs: &[ScrubStatus], now: Timestamp) -> Option<String> {
-    let ago = |time: &Option<Time>| match time {
-        Some(time) => format!("{} ago", age(time.0, now)),
-        None => "never".to_owned(),
-    };
     let rows = scrubs.iter().map(|scrub| {
         let progress = scrub.progress_percent.map(|percent| format!("{percent}%"));
         vec![
             scrub.name.clone(),
             or_none(progress.as_deref()),
-            ago(&scrub.last_clean_time),
+            backups::ago(scrub.last_clean_time.as_ref(), now),
             yes_no(scrub.damaged),
-            ago(&scrub.last_damage_time),
+            backups::ago(scrub.last_damage_time.as_ref(), now),
             scrub.findings.join("; "),
         ]
     });
@@ -296,12 +284,9 @@ fn snippet(snippet: &Snippet) -> String {
     } else {
         "read-write"
     };
-    let note = snippet.note.as_ref().map(|note| format!(" ({note})"));
-    let heading = format!(
-        "{}, {access}{}:\n",
-        snippet.format,
-        note.unwrap_or_default()
-    );
+    let note = snippet.note.as_ref();
+    let note = note.map_or_default(|note| format!(" ({note})"));
+    let heading = format!("{}, {access}{note}:\n", snippet.format);
     let lines = snippet.text.lines().map(|line| format!("  {line}\n"));
     std::iter::once(heading).chain(lines).collect()
 }
