@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use standby_interface::{Replication, RoleInfo};
+use standby_interface::RoleInfo;
 use tokio::sync::watch;
 use tonic::Request;
 use tonic_health::ServingStatus;
@@ -15,7 +15,6 @@ use crate::pb::etcdserverpb::kv_server::Kv as _;
 use crate::services::guard::HealthCheck;
 use crate::services::kv::KvService;
 use crate::services::node::Node;
-use crate::state::Outcome;
 
 /// A kind of health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +43,8 @@ impl Check {
 }
 
 /// Runs health checks through the same KV service that clients use.
-pub struct HealthChecks<R> {
-    node: Node<R>,
+pub struct HealthChecks {
+    node: Node,
     role: watch::Receiver<RoleInfo>,
 }
 
@@ -63,7 +62,7 @@ pub trait HealthSource: Send + Sync + 'static {
 }
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> HealthSource for HealthChecks<R> {
+impl HealthSource for HealthChecks {
     async fn check(&self, check: Check) -> Result<(), String> {
         match check {
             Check::DataCorruption if self.alarms().contains(&"CORRUPT") => {
@@ -89,10 +88,10 @@ impl<R: Replication<Outcome>> HealthSource for HealthChecks<R> {
     }
 }
 
-impl<R: Replication<Outcome>> HealthChecks<R> {
+impl HealthChecks {
     /// Creates the checks of `node`, which take its role from `role`.
     #[must_use]
-    pub fn new(node: Node<R>, role: watch::Receiver<RoleInfo>) -> Self {
+    pub fn new(node: Node, role: watch::Receiver<RoleInfo>) -> Self {
         Self { node, role }
     }
 

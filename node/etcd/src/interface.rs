@@ -17,9 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use standby_interface::{
-    Interface, KvHash, MachineError, Replication, ServeError, ServeParts, StateDir,
-};
+use standby_interface::{Interface, KvHash, MachineError, ServeError, ServeParts, StateDir};
 use standby_store::scrub::Scrubbable;
 
 use crate::limits::{DEFAULT_QUOTA_BYTES, FORWARD_BEFORE_EXIT_MS};
@@ -41,9 +39,6 @@ pub use retention::{CompactionMode, CompactionOptions};
 use startup::{await_ready, log_when_ready};
 pub use unpack::is_snapshot;
 
-/// The node's replication handle.
-type Log = Arc<dyn Replication<Outcome>>;
-
 /// The etcd interface of a node.
 pub struct Etcd {
     options: EtcdOptions,
@@ -56,7 +51,7 @@ pub struct Etcd {
     /// The signals of the HA port's connections.
     ha_signals: CloseSignals,
     /// Set once clients are served.
-    node: OnceLock<Node<Log>>,
+    node: OnceLock<Node>,
 }
 
 impl Etcd {
@@ -130,7 +125,7 @@ impl Interface for Etcd {
         });
         let (reserved, endpoints) =
             listen.open(parts.client_port, tls.as_ref(), parts.standalone)?;
-        let replication: Log = parts.replication;
+        let replication = parts.replication;
         let host = parts.host;
         let ha_port = parts.ha_port.map(|port| HaPort {
             port,
@@ -142,12 +137,12 @@ impl Interface for Etcd {
         });
         let role = replication.role();
         let ready = parts.standalone.then(|| {
-            let applied = |log: Log| async move { log.read_barrier().await };
-            tokio::spawn(log_when_ready(
-                role.clone(),
-                applied(Arc::clone(&replication)),
-            ));
-            await_ready(role.clone(), applied(Arc::clone(&replication)))
+            let applied = || {
+                let log = Arc::clone(&replication);
+                async move { log.read_barrier().await }
+            };
+            tokio::spawn(log_when_ready(role.clone(), applied()));
+            await_ready(role.clone(), applied())
         });
         let quota = self.options.quota_backend_bytes;
         let node_parts = NodeParts {

@@ -7,14 +7,13 @@ mod tenants;
 use std::sync::LazyLock;
 
 use prometheus::{IntCounter, IntGauge, Opts, PullingGauge, Registry, Result};
-use standby_interface::Replication;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::io::{InspectReader, InspectWriter};
 
 pub(crate) use self::grpc::Measured;
 use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::services::node::Node;
-use crate::state::{Outcome, counters};
+use crate::state::counters;
 
 /// The traffic of all client connections of this process.
 static TRAFFIC: LazyLock<Traffic> = LazyLock::new(|| {
@@ -47,7 +46,7 @@ pub(crate) fn count_traffic(
 
 /// Registers the counters, and the versions and sizes that `Status` reports.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
+pub(crate) fn register(node: &Node, registry: &Registry) -> Result<()> {
     registry.register(Box::new(TRAFFIC.sent.clone()))?;
     registry.register(Box::new(TRAFFIC.received.clone()))?;
     for counter in counters::ALL {
@@ -66,7 +65,7 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
         registry.register(Box::new(gauge))?;
     }
     let gauge =
-        |name, help, value: fn(&Node<R>) -> u64| register_gauge(node, registry, name, help, value);
+        |name, help, value: fn(&Node) -> u64| register_gauge(node, registry, name, help, value);
     gauge("etcd_debugging_mvcc_keys_total", "Existing keys.", |node| {
         node.view().key_count()
     })?;
@@ -114,9 +113,9 @@ pub(crate) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
 }
 
 /// Registers the node's role, and its positions in the log and in the history.
-fn register_progress<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
+fn register_progress(node: &Node, registry: &Registry) -> Result<()> {
     let gauge =
-        |name, help, value: fn(&Node<R>) -> u64| register_gauge(node, registry, name, help, value);
+        |name, help, value: fn(&Node) -> u64| register_gauge(node, registry, name, help, value);
     gauge("etcd_server_is_leader", "1 on the primary.", |node| {
         node.role().role.is_primary().into()
     })?;
@@ -151,12 +150,12 @@ fn register_progress<R: Replication<Outcome>>(node: &Node<R>, registry: &Registr
 }
 
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
-fn register_gauge<R: Replication<Outcome>>(
-    node: &Node<R>,
+fn register_gauge(
+    node: &Node,
     registry: &Registry,
     name: &str,
     help: &str,
-    value: fn(&Node<R>) -> u64,
+    value: fn(&Node) -> u64,
 ) -> Result<()> {
     let node = node.clone();
     let sample = Box::new(move || value(&node) as f64);

@@ -1,7 +1,6 @@
 //! The replication API used by a protocol server.
 
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use standby_core::texts::DISK_TOO_FULL;
@@ -180,38 +179,4 @@ pub trait Replication<O>: Send + Sync + 'static {
 
     /// The current replication status.
     fn status(&self) -> StatusInfo;
-}
-
-impl<O: 'static, R: Replication<O> + ?Sized> Replication<O> for Arc<R> {
-    fn propose(&self, payload: Bytes, frees_space: bool) -> ReplicationFuture<'_, (Position, O)> {
-        (**self).propose(payload, frees_space)
-    }
-
-    fn read_barrier(&self) -> ReplicationFuture<'_, ()> {
-        (**self).read_barrier()
-    }
-
-    fn propose_anywhere(
-        &self,
-        payload: Bytes,
-        frees_space: bool,
-    ) -> ReplicationFuture<'_, (Position, O)> {
-        (**self).propose_anywhere(payload, frees_space)
-    }
-
-    fn read_barrier_anywhere(&self) -> ReplicationFuture<'_, ()> {
-        (**self).read_barrier_anywhere()
-    }
-
-    fn move_primary(&self, name: String) -> ReplicationFuture<'_, ()> {
-        (**self).move_primary(name)
-    }
-
-    fn role(&self) -> watch::Receiver<RoleInfo> {
-        (**self).role()
-    }
-
-    fn status(&self) -> StatusInfo {
-        (**self).status()
-    }
 }

@@ -35,7 +35,7 @@ struct Reads {
 
 impl ReadDelay {
     /// Performs the requested reads, until it is dropped.
-    pub async fn run<O>(self: Arc<Self>, replication: impl Replication<O>) {
+    pub async fn run<O>(self: Arc<Self>, replication: Arc<impl Replication<O>>) {
         loop {
             self.requested.notified().await;
             while replication.read_barrier_anywhere().await.is_err() {

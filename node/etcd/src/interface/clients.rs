@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
-use super::Log;
 use crate::limits::{
     CLIENTS_CLOSED_AFTER_MS, FORWARD_ATTEMPTS, FORWARD_CLOSED_AFTER_MS, FORWARD_MS,
     FORWARD_RETRY_MS, REQUESTS_HELD_MS,
@@ -21,7 +20,7 @@ use crate::server::{EtcdServer, SwitchoverProxy};
 
 /// Follows the node's role and redirects its clients.
 pub(super) struct Clients {
-    pub(super) server: EtcdServer<Log>,
+    pub(super) server: EtcdServer,
     pub(super) role: watch::Receiver<RoleInfo>,
     pub(super) host: Arc<dyn Host>,
     /// See [`standby_interface::ServeParts::service_delay`].

@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use standby_interface::{Replication, Role};
+use standby_interface::Role;
 use tokio::time::MissedTickBehavior;
 
 use super::retention::Retention;
@@ -14,7 +14,6 @@ use crate::limits::{
     COMPACTION_SAMPLES,
 };
 use crate::services::node::Node;
-use crate::state::Outcome;
 
 /// Without a configured retention, history may fill this much of the quota. The quota's alert and
 /// the automatic expansion of volumes both begin at 80 %, and history alone must cause neither.
@@ -75,7 +74,7 @@ impl CompactionBackoff {
 
 /// Whether to compact all but the recent history. A configured retention is a promise to clients, so it
 /// is cut only after the alert has warned that it does not fit.
-fn is_short_of_space<R: Replication<Outcome>>(node: &Node<R>, retention: Retention) -> bool {
+fn is_short_of_space(node: &Node, retention: Retention) -> bool {
     let view = node.view();
     let is_reached =
         |quota: u64| view.retained_bytes() >= quota / 100 * SPARE_HISTORY_QUOTA_PERCENT;
@@ -86,7 +85,7 @@ fn is_short_of_space<R: Replication<Outcome>>(node: &Node<R>, retention: Retenti
 
 /// Compacts according to `retention`. Every node samples revisions, so that a new primary can
 /// continue where the old one stopped.
-pub(crate) async fn compact<R: Replication<Outcome>>(node: Node<R>, retention: Retention) {
+pub(crate) async fn compact(node: Node, retention: Retention) {
     let sample_interval_ms = match retention {
         Retention::All => return,
         Retention::UntilNearQuota(ms) | Retention::Milliseconds(ms) => {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use standby_interface::Host;
 
-use super::{Log, Quota};
+use super::Quota;
 use crate::limits::{DEFAULT_QUOTA_BYTES, QUOTA_CHECK_MS};
 use crate::memory::Memory;
 use crate::services::node::Node;
 
 /// Polls the quota. With `follows_disk`, the quota grows when the volume is expanded online.
-pub(super) async fn watch_quota(node: Node<Log>, host: Arc<dyn Host>, follows_disk: bool) {
+pub(super) async fn watch_quota(node: Node, host: Arc<dyn Host>, follows_disk: bool) {
     // The first check is immediate. Otherwise the operator could see a full node as healthy, and
     // roll its pod spec out to the other nodes.
     let mut checks = tokio::time::interval(Duration::from_millis(QUOTA_CHECK_MS));

@@ -3,13 +3,11 @@
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, Result};
-use standby_interface::Replication;
 
 use crate::services::node::Node;
-use crate::state::Outcome;
 
-struct TenantMetrics<R> {
-    node: Node<R>,
+struct TenantMetrics {
+    node: Node,
     described: IntGaugeVec,
 }
 
@@ -21,7 +19,7 @@ fn usage_gauges() -> IntGaugeVec {
     IntGaugeVec::new(options, &["user"]).expect("the names are valid")
 }
 
-pub(super) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Registry) -> Result<()> {
+pub(super) fn register(node: &Node, registry: &Registry) -> Result<()> {
     let Some(quota_bytes) = node.limits().tenant_quota_bytes else {
         return Ok(());
     };
@@ -37,7 +35,7 @@ pub(super) fn register<R: Replication<Outcome>>(node: &Node<R>, registry: &Regis
     }))
 }
 
-impl<R: Replication<Outcome>> Collector for TenantMetrics<R> {
+impl Collector for TenantMetrics {
     fn desc(&self) -> Vec<&Desc> {
         self.described.desc()
     }

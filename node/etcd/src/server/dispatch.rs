@@ -6,7 +6,6 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use http::{Request, Response, header};
-use standby_interface::Replication;
 use tonic::Status;
 use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -33,25 +32,24 @@ use crate::services::lease::LeaseService;
 use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::watch::WatchService;
-use crate::state::Outcome;
 
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// Routes each request to its service. Cheap to clone.
-pub(super) struct Dispatch<R, H>(pub Arc<Servers<R, H>>);
+pub(super) struct Dispatch<H>(pub Arc<Servers<H>>);
 
 /// The services of one port.
-pub(super) struct Servers<R, H> {
-    pub kv: KvServer<Traced<KvService<R>>>,
-    pub watch: Arc<WatchService<R>>,
-    pub lease: LeaseServer<LeaseService<R>>,
-    pub maintenance: MaintenanceServer<MaintenanceService<R>>,
-    pub cluster: ClusterServer<ClusterService<R>>,
-    pub auth: AuthServer<AuthService<R>>,
-    pub lock: LockServer<LockService<R>>,
-    pub election: ElectionServer<ElectionService<R>>,
+pub(super) struct Servers<H> {
+    pub kv: KvServer<Traced<KvService>>,
+    pub watch: Arc<WatchService>,
+    pub lease: LeaseServer<LeaseService>,
+    pub maintenance: MaintenanceServer<MaintenanceService>,
+    pub cluster: ClusterServer<ClusterService>,
+    pub auth: AuthServer<AuthService>,
+    pub lock: LockServer<LockService>,
+    pub election: ElectionServer<ElectionService>,
     /// The HTTP endpoints of `usage` and `top`.
-    pub diagnosis: DiagnosisService<R>,
+    pub diagnosis: DiagnosisService,
     /// The limits on the messages of the KV service.
     pub limits: MessageLimits,
     pub health: HealthServer<H>,
@@ -59,13 +57,13 @@ pub(super) struct Servers<R, H> {
     pub proxy: SwitchoverProxy,
 }
 
-impl<R, H> Clone for Dispatch<R, H> {
+impl<H> Clone for Dispatch<H> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<R: Replication<Outcome>, H: Health> Service<Request<Body>> for Dispatch<R, H> {
+impl<H: Health> Service<Request<Body>> for Dispatch<H> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = ResponseFuture;
@@ -89,7 +87,7 @@ impl<R: Replication<Outcome>, H: Health> Service<Request<Body>> for Dispatch<R, 
     }
 }
 
-impl<R: Replication<Outcome>, H: Health> Servers<R, H> {
+impl<H: Health> Servers<H> {
     fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
         let path = request.uri().path();

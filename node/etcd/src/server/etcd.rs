@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::{Bypasses, Departures, Replication, ServeError};
+use standby_interface::{Bypasses, Departures, ServeError};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic_health::pb::health_server::HealthServer;
@@ -40,7 +40,6 @@ use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
 use crate::services::watch::WatchService;
-use crate::state::Outcome;
 use crate::watch::WatchHub;
 
 /// Server settings.
@@ -64,19 +63,19 @@ pub struct ServerOptions {
 
 /// A node's etcd-compatible server. Cheap to clone.
 #[derive(Clone)]
-pub struct EtcdServer<R> {
-    node: Node<R>,
+pub struct EtcdServer {
+    node: Node,
     hub: WatchHub,
-    maintenance: MaintenanceService<R>,
-    diagnosis: DiagnosisService<R>,
+    maintenance: MaintenanceService,
+    diagnosis: DiagnosisService,
     options: ServerOptions,
     connections: ClientServer,
 }
 
-impl<R: Replication<Outcome>> EtcdServer<R> {
+impl EtcdServer {
     /// Creates the server for `node`. `hub` must be the event sink of the same state.
     #[must_use]
-    pub fn new(node: Node<R>, hub: WatchHub, options: ServerOptions) -> Self {
+    pub fn new(node: Node, hub: WatchHub, options: ServerOptions) -> Self {
         let mut connections = ClientServer::new(
             CloseSignals::default(),
             node.view().memory().clone(),
@@ -194,12 +193,12 @@ impl<R: Replication<Outcome>> EtcdServer<R> {
 
     fn dispatch<H>(
         &self,
-        node: &Node<R>,
+        node: &Node,
         limits: &MessageLimits,
         health: HealthServer<H>,
         http: HttpApi,
         proxy: SwitchoverProxy,
-    ) -> Dispatch<R, H> {
+    ) -> Dispatch<H> {
         let watch = WatchService::new(
             node.clone(),
             self.hub.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Host, Port, Replication, ServeError};
+use standby_interface::{Host, Port, ServeError};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -13,7 +13,6 @@ use super::rebalance::rebalance_when_stable;
 use super::{ClientServer, CloseSignals, Endpoint, EndpointTls, Handler, Traffic};
 use crate::limits::{HA_OPEN_RETRY_MS, HA_REBALANCE_AFTER_MS};
 use crate::services::node::Node;
-use crate::state::Outcome;
 
 /// The port on which a node serves the whole API in any role.
 pub struct HaPort {
@@ -35,9 +34,9 @@ pub struct HaPort {
 impl HaPort {
     /// Serves `service` until `shutdown`, within the limits of the `client_port`. That port gets the
     /// service as its `fallback`.
-    pub(super) async fn serve<R: Replication<Outcome>, S: Handler>(
+    pub(super) async fn serve<S: Handler>(
         self,
-        node: Node<R>,
+        node: Node,
         client_port: &ClientServer,
         service: S,
         fallback: &SharedFallback<S>,
@@ -90,7 +89,7 @@ impl HaPort {
 
 /// Waits until `node` has applied all that a primary has acknowledged. Until then the port refuses
 /// connections, so that clients with a list of endpoints use the others.
-async fn caught_up<R: Replication<Outcome>>(node: &Node<R>) {
+async fn caught_up(node: &Node) {
     while !node.role().primary_alive || node.barrier().await.is_err() {
         sleep(Duration::from_millis(HA_OPEN_RETRY_MS)).await;
     }

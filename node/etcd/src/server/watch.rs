@@ -1,7 +1,6 @@
 //! Decodes the requests of the Watch service, which encodes its own responses.
 
 use http::{HeaderValue, Request, Response, header};
-use standby_interface::Replication;
 use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
@@ -9,10 +8,9 @@ use tonic::{Status, Streaming};
 use crate::codec::SmallBuffers;
 use crate::pb::etcdserverpb::WatchRequest;
 use crate::services::watch::WatchService;
-use crate::state::Outcome;
 
-pub(super) async fn open<R: Replication<Outcome>>(
-    service: &WatchService<R>,
+pub(super) async fn open(
+    service: &WatchService,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     if request.uri().path() != "/etcdserverpb.Watch/Watch" {

@@ -1,6 +1,5 @@
 //! A node's alarms: those that clients activated for the cluster, and its own automatic NOSPACE.
 
-use standby_interface::Replication;
 use tonic::Status;
 
 use super::node::{Node, outcome_mismatch};
@@ -10,7 +9,7 @@ use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Whether all writes that need space are rejected.
     pub fn is_out_of_space(&self) -> bool {
         self.replication().status().disk_full || self.check_quota(SMALLEST_WRITE_BYTES).is_err()

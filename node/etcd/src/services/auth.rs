@@ -5,7 +5,6 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
 use super::guard::Credentials;
@@ -20,7 +19,7 @@ use crate::pb::commandpb::auth_change::Change;
 use crate::pb::commandpb::{AddUser, Disable, SetPassword};
 use crate::pb::etcdserverpb::auth_server::Auth;
 use crate::pb::etcdserverpb::{self as pb, ResponseHeader};
-use crate::state::{Outcome, ledger_bytes};
+use crate::state::ledger_bytes;
 use crate::trace::AuthChange;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -44,8 +43,8 @@ impl Requester {
 }
 
 /// etcdserverpb.Auth
-pub struct AuthService<R> {
-    node: Node<R>,
+pub struct AuthService {
+    node: Node,
 }
 
 /// Whether `change` makes the users and roles larger. An ordinary change of a password does not.
@@ -60,7 +59,7 @@ fn takes_memory(change: &Change) -> bool {
     }
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Logs `change` and returns `true`, unless it fails or has no effect.
     pub(super) async fn change_auth(
         &self,
@@ -99,9 +98,9 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 }
 
-impl<R: Replication<Outcome>> AuthService<R> {
+impl AuthService {
     /// Creates the service for `node`.
-    pub fn new(node: Node<R>) -> Self {
+    pub fn new(node: Node) -> Self {
         Self { node }
     }
 
@@ -166,7 +165,7 @@ impl<R: Replication<Outcome>> AuthService<R> {
 }
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Auth for AuthService<R> {
+impl Auth for AuthService {
     async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,

@@ -1,7 +1,6 @@
 //! Checks a request's permissions against current state. A node that may be behind catches up
 //! before it refuses a request.
 
-use standby_interface::Replication;
 use tonic::Request;
 
 use super::guard::{Credentials, root_role};
@@ -9,9 +8,8 @@ use super::node::Node;
 use crate::auth::Access;
 use crate::command::Caller;
 use crate::error::{AuthError, EtcdError};
-use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// On the primary and on the HA port, waits until every acknowledged change is applied.
     pub(super) async fn catch_up(&self) -> Result<(), EtcdError> {
         if self.check_reaches_primary().is_err() {

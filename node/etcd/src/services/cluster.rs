@@ -1,6 +1,6 @@
 //! The Cluster service. It only lists members, because the operator manages membership.
 
-use standby_interface::{MemberInfo, Replication};
+use standby_interface::MemberInfo;
 use tonic::{Request, Response, Status};
 
 use super::node::{Node, unsupported};
@@ -11,16 +11,15 @@ use crate::pb::etcdserverpb::{
     MemberUpdateRequest, MemberUpdateResponse,
 };
 use crate::server::Dialed;
-use crate::state::Outcome;
 
 /// etcdserverpb.Cluster
-pub struct ClusterService<R> {
-    node: Node<R>,
+pub struct ClusterService {
+    node: Node,
 }
 
-impl<R: Replication<Outcome>> ClusterService<R> {
+impl ClusterService {
     /// Creates the service for `node`.
-    pub fn new(node: Node<R>) -> Self {
+    pub fn new(node: Node) -> Self {
         Self { node }
     }
 }
@@ -28,11 +27,7 @@ impl<R: Replication<Outcome>> ClusterService<R> {
 /// Clients sync their endpoints from the members that are not learners. On the client port, that is
 /// only the primary, with the URL that follows it. On the HA port, it is every node with an HA port.
 /// Those members have the address that the client has `dialed`, where that is better.
-fn member<R: Replication<Outcome>>(
-    node: &Node<R>,
-    info: MemberInfo,
-    dialed: impl Fn(&str) -> Option<String>,
-) -> Member {
+fn member(node: &Node, info: MemberInfo, dialed: impl Fn(&str) -> Option<String>) -> Member {
     let id = node.member_id_of(&info.name);
     let MemberInfo {
         name,
@@ -62,7 +57,7 @@ const BY_OPERATOR: &str = "the operator manages members; to add or remove nodes,
     of the StandbyCluster, for example with `kubectl scale sbc/NAME --replicas=3`";
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Cluster for ClusterService<R> {
+impl Cluster for ClusterService {
     async fn member_list(
         &self,
         request: Request<MemberListRequest>,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use standby_interface::{Replication, Role, User, UserList, UsersStatus};
+use standby_interface::{Role, User, UserList, UsersStatus};
 
 use super::auth::Requester;
 use super::node::Node;
@@ -11,9 +11,8 @@ use crate::auth::new_token_key;
 use crate::error::EtcdError;
 use crate::limits::AUTH_CHECK_MS;
 use crate::pb::commandpb::auth_change::Change;
-use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Follows the list, and undoes changes by hand, until the future is dropped.
     pub(crate) async fn run_declared_users(self) {
         let declared = self.guard().declared_users();

@@ -17,7 +17,6 @@ use standby_diagnosis::endpoint::{Message, Progress, Query, REVISION, TOP, USAGE
 use standby_diagnosis::limits::{PROGRESS_INTERVAL, ROWS_MAX};
 use standby_diagnosis::top::{Holding, Report, Top};
 use standby_diagnosis::usage::Usage;
-use standby_interface::Replication;
 use standby_interface::budget::Client;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -34,7 +33,7 @@ use crate::command::Caller;
 use crate::error::{AuthError, EtcdError};
 use crate::http::not_found;
 use crate::limits::{TURN_WAIT_MS, USAGE_ATTEMPTS, USAGE_PAUSE_FACTOR, USAGE_STEP_US};
-use crate::state::{Outcome, UsageScan};
+use crate::state::UsageScan;
 use crate::watch::WatchHub;
 
 /// Why a request is not served.
@@ -51,23 +50,13 @@ impl Refusal {
 }
 
 /// Serves the endpoints. Cheap to clone.
-pub(crate) struct DiagnosisService<R> {
-    node: Node<R>,
+#[derive(Clone)]
+pub(crate) struct DiagnosisService {
+    node: Node,
     hub: WatchHub,
     top: Top,
     /// Has one permit, so that usage scans do not overlap.
     scanning: Arc<Semaphore>,
-}
-
-impl<R> Clone for DiagnosisService<R> {
-    fn clone(&self) -> Self {
-        Self {
-            node: self.node.clone(),
-            hub: self.hub.clone(),
-            top: self.top.clone(),
-            scanning: Arc::clone(&self.scanning),
-        }
-    }
 }
 
 /// Whether `path` is one of the endpoints.
@@ -75,8 +64,8 @@ pub(crate) fn serves(path: &str) -> bool {
     [USAGE, TOP, REVISION].contains(&path)
 }
 
-impl<R: Replication<Outcome>> DiagnosisService<R> {
-    pub(crate) fn new(node: Node<R>, hub: WatchHub, top: Top) -> Self {
+impl DiagnosisService {
+    pub(crate) fn new(node: Node, hub: WatchHub, top: Top) -> Self {
         Self {
             node,
             hub,

@@ -4,7 +4,6 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::Stream;
-use standby_interface::Replication;
 use tonic::{Code, Request, Response, Status};
 
 use super::node::Node;
@@ -15,22 +14,21 @@ use crate::pb::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use crate::state::Outcome;
 use crate::watch::WatchHub;
 
 const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
 
 /// v3electionpb.Election
-pub struct ElectionService<R> {
-    node: Node<R>,
+pub struct ElectionService {
+    node: Node,
     hub: WatchHub,
     calls: Calls,
 }
 
-impl<R: Replication<Outcome>> ElectionService<R> {
+impl ElectionService {
     /// Creates the service for `node`. `hub` must be the event sink of the same state.
-    pub fn new(node: Node<R>, hub: WatchHub) -> Self {
+    pub fn new(node: Node, hub: WatchHub) -> Self {
         let calls = Calls::default();
         Self { node, hub, calls }
     }
@@ -48,7 +46,7 @@ fn ticket(leader: Option<LeaderKey>) -> Result<Ticket, Status> {
 type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Election for ElectionService<R> {
+impl Election for ElectionService {
     type ObserveStream = Leaders;
 
     async fn campaign(
@@ -130,8 +128,8 @@ impl<R: Replication<Outcome>> Election for ElectionService<R> {
 }
 
 /// Reads the leader at each revision that may have changed it.
-struct Observer<R> {
-    caller: Caller<R>,
+struct Observer {
+    caller: Caller,
     queue: Queue,
     /// The last revision read.
     seen: i64,
@@ -143,7 +141,7 @@ struct Observer<R> {
     sent: Option<(i64, i64)>,
 }
 
-impl<R: Replication<Outcome>> Observer<R> {
+impl Observer {
     async fn next(&mut self) -> Result<LeaderResponse, Status> {
         loop {
             let mut head = match self.first.take() {

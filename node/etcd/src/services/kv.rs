@@ -5,7 +5,6 @@ mod traced;
 
 use prost::Message;
 use standby_core::Position;
-use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
 use super::guard::{Credentials, api_server, root_role};
@@ -31,13 +30,13 @@ use reads::Delivery;
 pub(crate) use traced::Traced;
 
 /// etcdserverpb.KV
-pub struct KvService<R> {
-    node: Node<R>,
+pub struct KvService {
+    node: Node,
 }
 
-impl<R: Replication<Outcome>> KvService<R> {
+impl KvService {
     /// Creates the service for `node`.
-    pub fn new(node: Node<R>) -> Self {
+    pub fn new(node: Node) -> Self {
         Self { node }
     }
 
@@ -114,7 +113,7 @@ async fn respond<M: Message>(call: Option<Call>, response: M) -> Response<M> {
 }
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Kv for KvService<R> {
+impl Kv for KvService {
     /// A small range is one message. For a large one, that is the outline of its listing.
     type RangeStreamStream = tokio_stream::Once<Result<RangeStreamResponse, Status>>;
 

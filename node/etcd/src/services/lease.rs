@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::pin::Pin;
 
 use futures::Stream;
-use standby_interface::Replication;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -34,8 +33,8 @@ const TIME_TO_LIVE: &str = "/etcdserverpb.Lease/LeaseTimeToLive";
 const LEASES: &str = "/etcdserverpb.Lease/LeaseLeases";
 
 /// etcdserverpb.Lease
-pub struct LeaseService<R> {
-    node: Node<R>,
+pub struct LeaseService {
+    node: Node,
 }
 
 /// A random lease ID. Clients expect it to be positive.
@@ -43,14 +42,14 @@ fn random_id() -> i64 {
     rand::random_range(1..=i64::MAX)
 }
 
-impl<R: Replication<Outcome>> LeaseService<R> {
+impl LeaseService {
     /// Creates the service for `node`.
-    pub fn new(node: Node<R>) -> Self {
+    pub fn new(node: Node) -> Self {
         Self { node }
     }
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Requires `permission` on the keys of the lease `id`, or of every lease.
     fn check_lease(
         &self,
@@ -68,7 +67,7 @@ type KeepAliveResponses =
     Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Lease for LeaseService<R> {
+impl Lease for LeaseService {
     type LeaseKeepAliveStream = KeepAliveResponses;
 
     async fn lease_grant(

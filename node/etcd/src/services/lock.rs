@@ -1,32 +1,30 @@
 //! The Lock service. The head of a [`Queue`] holds the lock.
 
-use standby_interface::Replication;
 use tonic::{Request, Response, Status};
 
 use super::node::Node;
 use super::queue::{Caller, Calls, Queue, Waiter};
 use crate::pb::v3lockpb::lock_server::Lock;
 use crate::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use crate::state::Outcome;
 use crate::watch::WatchHub;
 
 /// v3lockpb.Lock
-pub struct LockService<R> {
-    node: Node<R>,
+pub struct LockService {
+    node: Node,
     hub: WatchHub,
     calls: Calls,
 }
 
-impl<R: Replication<Outcome>> LockService<R> {
+impl LockService {
     /// Creates the service for `node`. `hub` must be the event sink of the same state.
-    pub fn new(node: Node<R>, hub: WatchHub) -> Self {
+    pub fn new(node: Node, hub: WatchHub) -> Self {
         let calls = Calls::default();
         Self { node, hub, calls }
     }
 }
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Lock for LockService<R> {
+impl Lock for LockService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (caller, request) = Caller::of(&self.node, &self.hub, request);
         let waiter = Waiter {

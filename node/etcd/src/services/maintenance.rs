@@ -5,7 +5,7 @@ mod snapshot;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Limit, Replication, ReplicationError, rate_limited};
+use standby_interface::{Limit, ReplicationError, rate_limited};
 use standby_store::engine::Reclaimed;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::spawn_blocking;
@@ -28,25 +28,25 @@ use crate::pb::etcdserverpb::{
     DowngradeRequest, DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
     MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, StatusRequest, StatusResponse,
 };
-use crate::state::{Export, Outcome, ReadView};
+use crate::state::{Export, ReadView};
 
 /// etcdserverpb.Maintenance
 #[derive(Clone)]
-pub struct MaintenanceService<R> {
-    node: Node<R>,
+pub struct MaintenanceService {
+    node: Node,
     /// Limits the calls that read the whole state. Each takes a thread and pins the state's files.
     full_reads: Arc<Semaphore>,
 }
 
-impl<R: Replication<Outcome>> MaintenanceService<R> {
+impl MaintenanceService {
     /// Creates the service for `node`.
-    pub fn new(node: Node<R>) -> Self {
+    pub fn new(node: Node) -> Self {
         let full_reads = Arc::new(Semaphore::new(FULL_READS_MAX));
         Self { node, full_reads }
     }
 
     /// The service for another port of the same node, within the same limits.
-    pub(crate) fn with_node(&self, node: Node<R>) -> Self {
+    pub(crate) fn with_node(&self, node: Node) -> Self {
         let full_reads = Arc::clone(&self.full_reads);
         Self { node, full_reads }
     }
@@ -78,7 +78,7 @@ fn alarm_text(alarm: &AlarmMember) -> String {
 }
 
 #[tonic::async_trait]
-impl<R: Replication<Outcome>> Maintenance for MaintenanceService<R> {
+impl Maintenance for MaintenanceService {
     type SnapshotStream = snapshot::Blobs;
 
     async fn status(

@@ -2,7 +2,7 @@
 
 use futures::future::try_join_all;
 use prost::Message as _;
-use standby_interface::{Replication, ReplicationError};
+use standby_interface::ReplicationError;
 
 use super::node::Node;
 use crate::blocking::run_blocking;
@@ -30,7 +30,7 @@ impl From<ReplicationError> for Refused {
     }
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Rejects a call whose result must be current, while the source may be ahead.
     pub(super) fn check_not_mirroring(&self) -> Result<(), EtcdError> {
         if self.view().is_mirroring() {

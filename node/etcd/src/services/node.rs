@@ -29,9 +29,9 @@ pub use clock::{Clock, MonotonicClock};
 pub use identity::{cluster_id, member_id};
 
 /// The dependencies of a [`Node`].
-pub struct NodeParts<R> {
+pub struct NodeParts {
     /// The handle to the replicated log.
-    pub replication: R,
+    pub replication: Arc<dyn Replication<Outcome>>,
     /// The read handle to the state.
     pub view: ReadView,
     /// The space quota in bytes; 0 means etcd's default, `None` no quota.
@@ -65,8 +65,9 @@ impl Default for RequestLimits {
 }
 
 /// The context shared by the services. Cheap to clone.
-pub struct Node<R> {
-    shared: Arc<Shared<R>>,
+#[derive(Clone)]
+pub struct Node {
+    shared: Arc<Shared>,
     /// Set for the services of the HA port. The node's own commands, such as expiries, never use it.
     forwarding: Option<Arc<Forwarding>>,
     /// Set for the services of the client port. The node's own commands never use it.
@@ -76,8 +77,8 @@ pub struct Node<R> {
 /// Returns whether a switchover is holding or forwarding new requests.
 pub(crate) type SwitchoverCheck = Arc<dyn Fn() -> bool + Send + Sync>;
 
-struct Shared<R> {
-    replication: R,
+struct Shared {
+    replication: Arc<dyn Replication<Outcome>>,
     role: watch::Receiver<RoleInfo>,
     view: ReadView,
     lessor: Lessor,
@@ -94,19 +95,9 @@ struct Shared<R> {
     member_id: u64,
 }
 
-impl<R> Clone for Node<R> {
-    fn clone(&self) -> Self {
-        Self {
-            shared: Arc::clone(&self.shared),
-            forwarding: self.forwarding.clone(),
-            switchover: self.switchover.clone(),
-        }
-    }
-}
-
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Creates the shared context.
-    pub fn new(parts: NodeParts<R>, limits: RequestLimits, auth: &AuthOptions) -> Self {
+    pub fn new(parts: NodeParts, limits: RequestLimits, auth: &AuthOptions) -> Self {
         let status = parts.replication.status();
         let quota_bytes = match parts.quota_backend_bytes {
             Some(0) => Some(DEFAULT_QUOTA_BYTES),
@@ -165,8 +156,8 @@ impl<R: Replication<Outcome>> Node<R> {
     }
 
     /// The handle to the replicated log.
-    pub fn replication(&self) -> &R {
-        &self.shared.replication
+    pub fn replication(&self) -> &dyn Replication<Outcome> {
+        &*self.shared.replication
     }
 
     /// The read handle to the state.

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use prost::Message;
-use standby_interface::Replication;
 use tokio::time::{sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status};
@@ -15,7 +14,6 @@ use super::node::{Node, wants_leader};
 use crate::error::{AuthError, EtcdError};
 use crate::limits::{FORWARD_RETRY_MS, PRIMARY_CALL_MS};
 use crate::server::not_primary::is_refusal;
-use crate::state::Outcome;
 
 /// The client for which calls are sent to the primary, which checks its permissions.
 pub(super) struct Client {
@@ -36,7 +34,7 @@ fn is_transient(status: &Status) -> bool {
     matches!(status.code(), Unavailable | Unknown | Internal | Cancelled) || is_refusal(status)
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Calls the method at `path` on the primary, also if that is this node, and repeats the call
     /// through a failover. Returns the responses to at least the first of `requests`.
     pub(super) async fn call_primary<Q, A>(

@@ -9,7 +9,6 @@ mod calls;
 use std::time::Duration;
 
 use bytes::Bytes;
-use standby_interface::Replication;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
@@ -31,7 +30,6 @@ use crate::pb::etcdserverpb::{
     RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
 };
 use crate::pb::mvccpb::KeyValue;
-use crate::state::Outcome;
 use crate::watch::{ItemKind, WatchHub};
 
 /// The keys of one lock or election.
@@ -101,8 +99,8 @@ pub(super) struct Waiter {
 pub(super) type Turn = (Ticket, Option<ResponseHeader>);
 
 /// Makes calls on behalf of the client of a Lock or Election request.
-pub(super) struct Caller<R> {
-    node: Node<R>,
+pub(super) struct Caller {
+    node: Node,
     hub: WatchHub,
     metadata: MetadataMap,
     extensions: Extensions,
@@ -119,9 +117,9 @@ fn passed_on(status: Status) -> Status {
     }
 }
 
-impl<R: Replication<Outcome>> Caller<R> {
+impl Caller {
     /// Splits a request into its caller and its message.
-    pub fn of<T>(node: &Node<R>, hub: &WatchHub, request: Request<T>) -> (Self, T) {
+    pub fn of<T>(node: &Node, hub: &WatchHub, request: Request<T>) -> (Self, T) {
         let (metadata, extensions, message) = request.into_parts();
         let caller = Self {
             node: node.clone(),
@@ -136,7 +134,7 @@ impl<R: Replication<Outcome>> Caller<R> {
         Request::from_parts(self.metadata.clone(), self.extensions.clone(), message)
     }
 
-    fn kv(&self) -> KvService<R> {
+    fn kv(&self) -> KvService {
         KvService::new(self.node.clone())
     }
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use standby_interface::{Replication, Role};
+use standby_interface::Role;
 
 use super::auth::Requester;
 use super::node::Node;
@@ -14,12 +14,11 @@ use crate::error::EtcdError;
 use crate::limits::AUTH_CHECK_MS;
 use crate::pb::commandpb::ManageRoot;
 use crate::pb::commandpb::auth_change::Change;
-use crate::state::Outcome;
 
 /// A password and the hash that it is known to match.
 type Verified = Option<(Bytes, Bytes)>;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Checks at startup that auth can be enabled. Once it is, a bad file only causes warnings: it
     /// must not keep the nodes of a running cluster from restarting.
     pub(crate) fn check_root_password_file(&self) -> Result<(), String> {

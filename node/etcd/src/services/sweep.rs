@@ -1,13 +1,12 @@
 //! Continues a compaction's deletions on the primary, so that they also finish on an idle store.
 
-use standby_interface::{Replication, Role};
+use standby_interface::Role;
 
 use super::node::Node;
 use crate::command;
 use crate::limits::SWEEPS_PER_TICK;
-use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     pub(super) async fn continue_compaction(&self) {
         let view = self.view();
         // A compaction keeps the deletions of its own revision, and with them their keys.

@@ -7,14 +7,14 @@ mod rule;
 
 use standby_diagnosis::text::escape;
 use standby_diagnosis::usage::TenantUsage;
-use standby_interface::{Limit, Replication};
+use standby_interface::Limit;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::node::Node;
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{PutRequest, TxnRequest};
-use crate::state::{Outcome, Stored};
+use crate::state::Stored;
 
 use rule::Standing;
 
@@ -46,7 +46,7 @@ fn refusal(user: &str, standing: &Standing) -> EtcdError {
     }
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     fn standing(&self, stored: Stored, inherited_bytes: u64) -> Option<Standing> {
         let store_bytes = self.quota_bytes().unwrap_or(u64::MAX);
         let memory = self.view().memory();

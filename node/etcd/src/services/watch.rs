@@ -11,7 +11,7 @@ mod responses;
 use std::sync::Arc;
 use std::time::Duration;
 
-use standby_interface::{Replication, Role, RoleInfo};
+use standby_interface::{Role, RoleInfo};
 use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Request, Status, Streaming};
@@ -24,7 +24,7 @@ use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_PROGRESS_INTERVAL_MIN_MS, WATCH_PROGRESS_INTERVAL_MS,
 };
 use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest};
-use crate::state::{Outcome, ReadView};
+use crate::state::ReadView;
 use crate::watch::WatchHub;
 
 use responses::Responses;
@@ -33,8 +33,8 @@ use responses::Responses;
 type HeaderSource = Arc<dyn Fn() -> ResponseHeader + Send + Sync>;
 
 /// etcdserverpb.Watch
-pub struct WatchService<R> {
-    node: Node<R>,
+pub struct WatchService {
+    node: Node,
     parts: Arc<Parts>,
 }
 
@@ -46,11 +46,11 @@ struct Parts {
     progress_interval: Duration,
 }
 
-impl<R: Replication<Outcome>> WatchService<R> {
+impl WatchService {
     /// Creates the service for `node`. `hub` must be the event sink of the same state.
     /// `progress_interval_ms` is raised to the minimum; `None` means [`WATCH_PROGRESS_INTERVAL_MS`].
     #[must_use]
-    pub fn new(node: Node<R>, hub: WatchHub, progress_interval_ms: Option<u64>) -> Self {
+    pub fn new(node: Node, hub: WatchHub, progress_interval_ms: Option<u64>) -> Self {
         let interval_ms = progress_interval_ms
             .unwrap_or(WATCH_PROGRESS_INTERVAL_MS)
             .max(WATCH_PROGRESS_INTERVAL_MIN_MS);

@@ -22,7 +22,7 @@ pub struct LocalServer {
     /// Its fake replication, for changing the role.
     pub replication: Arc<LocalReplication<Outcome>>,
     /// The server itself.
-    pub server: EtcdServer<Arc<LocalReplication<Outcome>>>,
+    pub server: EtcdServer,
     _shutdown: DropGuard,
 }
 
@@ -68,7 +68,7 @@ impl LocalServer {
         state.set_event_sink(Arc::new(hub.clone()));
         let replication = Arc::new(LocalReplication::start(state));
         let parts = NodeParts {
-            replication: Arc::clone(&replication),
+            replication: Arc::<LocalReplication<Outcome>>::clone(&replication),
             view,
             quota_backend_bytes: None,
             clock: Arc::new(MonotonicClock::start()),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use standby_interface::{Replication, Role};
+use standby_interface::Role;
 
 use crate::command;
 use crate::error::EtcdError;
@@ -12,9 +12,8 @@ use crate::limits::{
     LEASE_EXPIRIES_IN_FLIGHT, LEASE_EXPIRIES_PER_S, LEASE_TICK_MS, ROLE_UPDATE_WAIT_MS,
 };
 use crate::services::node::Node;
-use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Promotes or demotes the lessor to match the node's role. No lease runs before a cutover,
     /// which thus gives each its full TTL.
     fn sync_lessor_role(&self) {

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt};
-use standby_interface::{Replication, Role};
+use standby_interface::Role;
 use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
@@ -17,11 +17,10 @@ use crate::pb::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
 use crate::services::guard::Credentials;
 use crate::services::node::Node;
 use crate::services::primary_calls::Client;
-use crate::state::Outcome;
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Renews a lease. Returns its TTL in seconds, or 0 if it does not exist.
     async fn renew(&self, id: i64) -> Result<i64, EtcdError> {
         let limit = Duration::from_millis(LEASE_REVOKE_WAIT_MS);
@@ -137,8 +136,8 @@ impl<R: Replication<Outcome>> Node<R> {
 }
 
 /// Serves keep-alives in order until the client closes the stream or one fails.
-pub(super) async fn keep_alives<R: Replication<Outcome>>(
-    node: Node<R>,
+pub(super) async fn keep_alives(
+    node: Node,
     who: Credentials,
     mut requests: Streaming<LeaseKeepAliveRequest>,
     responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,

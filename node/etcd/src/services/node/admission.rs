@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use standby_interface::{Limit, Replication};
+use standby_interface::Limit;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::Node;
@@ -13,9 +13,8 @@ use crate::error::EtcdError;
 use crate::limits::{MEMORY_WRITE_COPIES, QUOTA_KEY_OVERHEAD_BYTES};
 use crate::memory::{Charge, Purpose};
 use crate::pb::etcdserverpb::PutRequest;
-use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// The space quota in bytes, if there is one.
     pub fn quota_bytes(&self) -> Option<u64> {
         let quota = self.shared.quota_bytes.load(Ordering::Relaxed);

@@ -1,11 +1,9 @@
 //! Member and cluster IDs, and the response headers that carry them.
 
 use standby_core::{ClusterId, Epoch};
-use standby_interface::Replication;
 
 use super::Node;
 use crate::pb::etcdserverpb::ResponseHeader;
-use crate::state::Outcome;
 
 /// A node's etcd member ID before any data loss. It is stable and never 0. It does not depend on
 /// the volume ID, because nodes do not know all of each other's.
@@ -42,7 +40,7 @@ fn hash(parts: &[&[u8]]) -> u64 {
     hash.max(1)
 }
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// This node's etcd member ID.
     pub fn member_id(&self) -> u64 {
         id_in_history(self.shared.member_id, self.shared.view.history())

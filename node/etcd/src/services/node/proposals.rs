@@ -3,7 +3,7 @@
 use std::mem::DropGuard;
 use std::sync::atomic::Ordering;
 
-use standby_interface::{Replication, ReplicationError, Role};
+use standby_interface::{ReplicationError, Role};
 use tonic::Status;
 
 use super::{Node, outcome_mismatch};
@@ -12,12 +12,12 @@ use crate::error::EtcdError;
 use crate::services::validate;
 use crate::state::Outcome;
 
-impl<R: Replication<Outcome>> Node<R> {
+impl Node {
     /// Reserves the disk space for the command's deletions, if it has any, until the result is dropped.
     fn reserve_tombstones(
         &self,
         command: &Command,
-    ) -> Result<Option<impl Sized + use<'_, R>>, EtcdError> {
+    ) -> Result<Option<impl Sized + use<'_>>, EtcdError> {
         let view = self.view();
         let Some(tombstones) = view.tombstones(command, || view.free_disk_bytes()) else {
             return Ok(None);

@@ -26,7 +26,7 @@ impl Fixture {
         options.bcrypt_cost = Some(4);
         options.root_password_file = Some(file.to_owned());
         let parts = NodeParts {
-            replication: Arc::clone(&fixture.replication),
+            replication: Arc::<FakeReplication>::clone(&fixture.replication),
             view: fixture.node.view().clone(),
             quota_backend_bytes: None,
             clock: Arc::<ManualClock>::clone(&fixture.clock),
@@ -35,7 +35,7 @@ impl Fixture {
         fixture
     }
 
-    fn auth(&self) -> AuthService<Arc<FakeReplication>> {
+    fn auth(&self) -> AuthService {
         AuthService::new(self.node.clone())
     }
 

@@ -175,7 +175,7 @@ impl Replication<Outcome> for FakeReplication {
 struct Fixture {
     replication: Arc<FakeReplication>,
     clock: Arc<ManualClock>,
-    node: Node<Arc<FakeReplication>>,
+    node: Node,
 }
 
 impl Fixture {
@@ -201,7 +201,7 @@ impl Fixture {
         });
         let clock = Arc::new(ManualClock::default());
         let parts = NodeParts {
-            replication: Arc::clone(&replication),
+            replication: Arc::<FakeReplication>::clone(&replication),
             view,
             quota_backend_bytes,
             clock: Arc::<ManualClock>::clone(&clock),
@@ -244,11 +244,11 @@ impl Fixture {
             .fetch_add(seconds * 1_000_000, Ordering::Relaxed);
     }
 
-    fn kv(&self) -> KvService<Arc<FakeReplication>> {
+    fn kv(&self) -> KvService {
         KvService::new(self.node.clone())
     }
 
-    fn lease(&self) -> LeaseService<Arc<FakeReplication>> {
+    fn lease(&self) -> LeaseService {
         LeaseService::new(self.node.clone())
     }
 

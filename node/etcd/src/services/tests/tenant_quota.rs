@@ -54,7 +54,7 @@ impl Fixture {
     /// Another node with the same state, which decides for its own clients.
     fn peer(&self, tenant_bytes: u64, store_bytes: u64) -> Self {
         let parts = NodeParts {
-            replication: Arc::clone(&self.replication),
+            replication: Arc::<FakeReplication>::clone(&self.replication),
             view: self.node.view().clone(),
             quota_backend_bytes: Some(store_bytes),
             clock: Arc::<ManualClock>::clone(&self.clock),
