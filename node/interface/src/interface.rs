@@ -5,9 +5,11 @@ use std::io;
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prometheus::Registry;
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
@@ -234,32 +236,39 @@ pub struct ZeoStatus {
     pub tid_ahead_seconds: u64,
 }
 
+/// What the etcd or ZEO interface publishes to the node.
+#[derive(Debug, Default)]
+pub struct InterfaceShared {
+    /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
+    pub quota_reached: AtomicBool,
+    /// How much of a quota that follows the disk's size the state takes.
+    pub quota_used_percent: AtomicU32,
+    /// A tenant has reached its own quota.
+    pub tenant_full: AtomicBool,
+    /// A tenant counts as full because memory is short.
+    pub tenant_lacks_memory: AtomicBool,
+    /// What a ZEO server last published.
+    pub zeo: Mutex<Option<ZeoStatus>>,
+    /// The port that forwards requests is served.
+    pub forwards: AtomicBool,
+}
+
 /// Services of the node process other than replication.
 pub trait Host: Send + Sync + 'static {
     /// The size of the volume's disk at the last poll.
     fn disk_bytes(&self) -> u64;
 
-    /// Publishes whether writes are refused because of a quota, and returns the previous value.
-    fn set_quota_reached(&self, reached: bool) -> bool;
-
-    /// Publishes how much of a quota that follows the disk's size the state takes.
-    fn set_quota_used(&self, _percent: u32) {}
-
-    /// Publishes whether a tenant has reached its own quota.
-    fn set_tenant_full(&self, _full: bool) {}
-
-    /// Publishes whether a tenant counts as full because memory is short.
-    fn set_tenant_lacks_memory(&self, _lacks: bool) {}
+    /// The values that the node reports for the interface.
+    fn shared(&self) -> &InterfaceShared;
 
     /// Publishes the memory that the state takes, the lowest memory limit at which it would fit, and
     /// whether writes are refused because of it. Returns the previous value of `full`.
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool;
 
     /// Publishes the status of a ZEO server.
-    fn set_zeo_status(&self, _status: ZeoStatus) {}
-
-    /// Publishes that the port which forwards requests to the primary accepts connections.
-    fn set_forwarding(&self) {}
+    fn set_zeo_status(&self, status: ZeoStatus) {
+        *self.shared().zeo.lock() = Some(status);
+    }
 
     /// Who has `chain`, which a handshake on a client port has verified.
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity;

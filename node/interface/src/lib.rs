@@ -25,8 +25,8 @@ pub use cgroup::cgroups;
 pub use connections::{ConnectionLimits, ConnectionSlots};
 pub use departures::{Departure, Departures};
 pub use interface::{
-    ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, KvHash,
-    OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
+    ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, InterfaceShared,
+    KvHash, OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::{

@@ -47,6 +47,7 @@ impl Session {
         let number = |value: &std::sync::atomic::AtomicU64| value.load(Ordering::Relaxed);
         let if_long = |ms: u64| if ms >= STALL_REPORT_MS { ms } else { 0 };
         let memory = &self.shared.memory;
+        let interface = &self.shared.interface;
         let memory_full = memory.full.load(Ordering::Relaxed);
         let inodes = *self.shared.disk.inodes.lock();
         let refusal = status.refusal.as_ref();
@@ -83,14 +84,13 @@ impl Session {
             disk_total_inodes: inodes.total,
             disk_free_inodes: inodes.free,
             inodes_low: inodes.are_low(),
-            zeo: self.shared.interface.zeo.lock().clone().map(zeo_report),
+            zeo: interface.zeo.lock().clone().map(zeo_report),
             version: env!("CARGO_PKG_VERSION").into(),
             view_stored_ago_ms: status.view_stored_for.as_millis(),
             serving_ago_ms: status.serving_for.as_millis(),
             doubts_view: refusal.is_some_and(RefusalReason::is_about_view),
             wants_switchover_to: self.wants_switchover_to(status),
-            quota_reached: memory_full
-                || self.shared.interface.quota_reached.load(Ordering::Relaxed),
+            quota_reached: memory_full || interface.quota_reached.load(Ordering::Relaxed),
             memory_full,
             memory_limit_bytes: memory.limit.unwrap_or(0),
             memory_needed_bytes: number(&memory.needed_limit_bytes),
@@ -106,17 +106,9 @@ impl Session {
             users: Some(users_report(self.shared.control.users.status())),
             mirroring: (self.mirror.is_mirroring)(),
             scrub: Some(self.shared.scrub.report.lock().clone()),
-            quota_used_percent: self
-                .shared
-                .interface
-                .quota_used_percent
-                .load(Ordering::Relaxed),
-            tenant_full: self.shared.interface.tenant_full.load(Ordering::Relaxed),
-            tenant_lacks_memory: self
-                .shared
-                .interface
-                .tenant_lacks_memory
-                .load(Ordering::Relaxed),
+            quota_used_percent: interface.quota_used_percent.load(Ordering::Relaxed),
+            tenant_full: interface.tenant_full.load(Ordering::Relaxed),
+            tenant_lacks_memory: interface.tenant_lacks_memory.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state.disk_bytes),
             blob_bytes: *self.shared.disk.blob_bytes.lock(),
             awaits_conversion: false,
@@ -125,8 +117,7 @@ impl Session {
             feed: super::feed::report(&self.shared),
             received_bytes: number(&self.shared.peers.from_primary_bytes),
             committed_bytes: number(&self.shared.state.applied_bytes),
-            forwards: self.shared.interface.forwards.load(Ordering::Relaxed)
-                && self.shared.is_readable(),
+            forwards: interface.forwards.load(Ordering::Relaxed) && self.shared.is_readable(),
         }
     }
 }

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use standby_core::{Index, Micros};
+use standby_interface::InterfaceShared;
 use tokio::sync::watch;
 
 use self::parts::{
-    ClientsShared, ControlShared, DiskShared, DriverShared, InterfaceShared, LogShared,
-    PeersShared, ProcessShared, Setup, StateShared,
+    ClientsShared, ControlShared, DiskShared, DriverShared, LogShared, PeersShared, ProcessShared,
+    Setup, StateShared,
 };
 pub use self::signals::{LogBacklog, LogSpace, Rebuildable, Stopwatch};
 use super::memory::MemoryUse;

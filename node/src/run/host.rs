@@ -9,7 +9,7 @@ use rustls_pki_types::CertificateDer;
 use standby_core::NodeId;
 use standby_interface::tls::Trust;
 use standby_interface::{
-    ClientIdentity, Connecting, DeclaredUsers, Host, SiteSecrets, Stream, ZeoStatus,
+    ClientIdentity, Connecting, DeclaredUsers, Host, InterfaceShared, SiteSecrets, Stream,
 };
 
 use crate::limits::HANDSHAKE_MS;
@@ -31,26 +31,8 @@ impl Host for NodeHost {
         self.shared.disk.total_bytes.load(Ordering::Relaxed)
     }
 
-    fn set_quota_reached(&self, reached: bool) -> bool {
-        self.shared
-            .interface
-            .quota_reached
-            .swap(reached, Ordering::Relaxed)
-    }
-
-    fn set_quota_used(&self, percent: u32) {
-        let used = &self.shared.interface.quota_used_percent;
-        used.store(percent, Ordering::Relaxed);
-    }
-
-    fn set_tenant_full(&self, full: bool) {
-        let tenant_full = &self.shared.interface.tenant_full;
-        tenant_full.store(full, Ordering::Relaxed);
-    }
-
-    fn set_tenant_lacks_memory(&self, lacks: bool) {
-        let lacks_memory = &self.shared.interface.tenant_lacks_memory;
-        lacks_memory.store(lacks, Ordering::Relaxed);
+    fn shared(&self) -> &InterfaceShared {
+        &self.shared.interface
     }
 
     fn set_memory(&self, state_bytes: u64, needed_limit_bytes: u64, full: bool) -> bool {
@@ -60,17 +42,6 @@ impl Host for NodeHost {
             .needed_limit_bytes
             .store(needed_limit_bytes, Ordering::Relaxed);
         memory.full.swap(full, Ordering::Relaxed)
-    }
-
-    fn set_zeo_status(&self, status: ZeoStatus) {
-        *self.shared.interface.zeo.lock() = Some(status);
-    }
-
-    fn set_forwarding(&self) {
-        self.shared
-            .interface
-            .forwards
-            .store(true, Ordering::Relaxed);
     }
 
     fn identify(&self, chain: &[CertificateDer<'_>]) -> ClientIdentity {

@@ -1,6 +1,7 @@
 //! Monitors the state's quota and memory. The request handlers enforce both.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use standby_interface::Host;
@@ -16,6 +17,7 @@ pub(super) async fn watch_quota(node: Node, host: Arc<dyn Host>, follows_disk: b
     // roll its pod spec out to the other nodes.
     let mut checks = tokio::time::interval(Duration::from_millis(QUOTA_CHECK_MS));
     checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let shared = host.shared();
     loop {
         checks.tick().await;
         if follows_disk {
@@ -24,13 +26,16 @@ pub(super) async fn watch_quota(node: Node, host: Arc<dyn Host>, follows_disk: b
             let percent = node.view().retained_bytes().saturating_mul(100) / quota_bytes.max(1);
             let can_grow = quota_bytes < DEFAULT_QUOTA_BYTES;
             let percent = if can_grow { percent } else { 0 };
-            host.set_quota_used(u32::try_from(percent).unwrap_or(u32::MAX));
+            let percent = u32::try_from(percent).unwrap_or(u32::MAX);
+            shared.quota_used_percent.store(percent, Ordering::Relaxed);
         }
         publish_memory(node.view().memory(), &*host);
-        host.set_tenant_full(node.has_full_tenant());
-        host.set_tenant_lacks_memory(node.has_tenant_lacking_memory());
+        let is_full = node.has_full_tenant();
+        shared.tenant_full.store(is_full, Ordering::Relaxed);
+        let lacks = node.has_tenant_lacking_memory();
+        shared.tenant_lacks_memory.store(lacks, Ordering::Relaxed);
         let reached = node.is_quota_reached();
-        if host.set_quota_reached(reached) != reached {
+        if shared.quota_reached.swap(reached, Ordering::Relaxed) != reached {
             let quota_bytes = node.quota_bytes();
             let state_bytes = node.view().retained_bytes();
             if reached {

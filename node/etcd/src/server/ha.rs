@@ -1,6 +1,7 @@
 //! The HA port, which opens once the node has caught up with a primary.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use standby_interface::{Host, Port, ServeError};
@@ -68,7 +69,7 @@ impl HaPort {
             let endpoint = listen("--member-listen", port)?;
             serving.push(member_connections.serve(endpoint, service.clone(), shutdown.clone()));
         }
-        self.host.set_forwarding();
+        self.host.shared().forwards.store(true, Ordering::Relaxed);
         // Scripts written for etcd wait for this text.
         tracing::info!(address = %self.port.address(), "ready to serve client requests on the HA port");
         let role = node.replication().role();

@@ -3,11 +3,11 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use standby_core::{Epoch, Index};
-use standby_interface::{DeclaredUsers, ZeoStatus};
+use standby_interface::DeclaredUsers;
 use standby_store::disk::Inodes;
 use standby_store::limits::FRAME_PAYLOAD_MAX_BYTES;
 use standby_store::volume::LEVEL_MIN;
@@ -163,23 +163,6 @@ impl ClientsShared {
         let reads = READS_IN_FLIGHT_MAX - self.reads.0.available_permits();
         self.waiting.load(Ordering::Relaxed) + reads
     }
-}
-
-/// Written by the etcd or ZEO interface, through its host.
-#[derive(Debug, Default)]
-pub struct InterfaceShared {
-    /// The state has reached its quota. Writes are refused until keys are deleted and compacted.
-    pub quota_reached: AtomicBool,
-    /// How much of a quota that follows the disk's size the state takes.
-    pub quota_used_percent: AtomicU32,
-    /// A tenant has reached its own quota.
-    pub tenant_full: AtomicBool,
-    /// A tenant counts as full because memory is short.
-    pub tenant_lacks_memory: AtomicBool,
-    /// What a ZEO server last published.
-    pub zeo: Mutex<Option<ZeoStatus>>,
-    /// The port that forwards requests is served.
-    pub forwards: AtomicBool,
 }
 
 /// Written by the operator's sessions.
