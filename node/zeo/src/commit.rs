@@ -10,7 +10,7 @@ mod transaction;
 mod vote;
 
 pub use coordinator::{Coordinator, NEW_HISTORY_DESCRIPTION};
-pub use lock::{ClientId, Expired};
+pub use lock::{ClientId, CommitLock, Expired};
 pub use oids::Allocation;
 use standby_zeo_protocol::{Oid, Tid};
 pub(crate) use transaction::split_piece;

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::unix_now;
-use crate::commit::{ClientId, Coordinator, Refusal, Step, Transaction, Vote, Voter};
+use crate::commit::{ClientId, CommitLock, Coordinator, Refusal, Step, Transaction, Vote, Voter};
 use crate::diagnosis;
 use crate::errors::{Failure, storage_error, transaction_error};
 use crate::invalidations::Mailbox;
@@ -54,11 +54,11 @@ impl State {
     }
 
     /// Runs `change`. If that takes the commit lock from its holder, reports how long the lock was held.
-    fn unlock<T>(&mut self, now: Duration, change: impl FnOnce(&mut Coordinator) -> T) -> T {
-        let before = self.coordinator.holder();
-        let waiting = self.coordinator.waiting();
-        let result = change(&mut self.coordinator);
-        if let Some((client, since)) = before.filter(|_| self.coordinator.holder() != before) {
+    fn unlock<T>(&mut self, now: Duration, change: impl FnOnce(&mut CommitLock) -> T) -> T {
+        let before = self.coordinator.lock.holder();
+        let waiting = self.coordinator.lock.waiting();
+        let result = change(&mut self.coordinator.lock);
+        if let Some((client, since)) = before.filter(|_| self.coordinator.lock.holder() != before) {
             let source = self.sources.get(&client).map(Arc::as_ref);
             diagnosis::lock_held(source, now.saturating_sub(since), waiting);
         }
@@ -67,7 +67,7 @@ impl State {
 
     /// Reports a hold that has lasted another interval since `reported`, and returns whether it did.
     fn report_lasting_hold(&self, now: Duration, reported: Duration) -> bool {
-        let Some((client, since)) = self.coordinator.holder() else {
+        let Some((client, since)) = self.coordinator.lock.holder() else {
             return false;
         };
         if now < since.max(reported) + LOCK_REPORT_INTERVAL {
@@ -77,7 +77,7 @@ impl State {
         diagnosis::lock_still_held(
             source,
             now.saturating_sub(since),
-            self.coordinator.waiting(),
+            self.coordinator.lock.waiting(),
         );
         true
     }
@@ -249,7 +249,7 @@ impl Term {
             let now = self.started.elapsed();
             let deadline = {
                 let mut state = self.state.lock();
-                let expired = state.unlock(now, |coordinator| coordinator.expire(now));
+                let expired = state.unlock(now, |lock| lock.expire(now));
                 if let Some(mailbox) = expired.timed_out.and_then(|id| state.mailboxes.get(&id)) {
                     mailbox.close(TIMED_OUT);
                 }
@@ -257,7 +257,7 @@ impl Term {
                 if state.report_lasting_hold(now, reported) {
                     reported = now;
                 }
-                state.coordinator.deadline()
+                state.coordinator.lock.deadline()
             };
             // Polling keeps timers off the commit path.
             sleep(deadline.map_or(LOCK_POLL, |at| at.saturating_sub(now).min(LOCK_POLL))).await;
@@ -266,7 +266,7 @@ impl Term {
 
     /// Stops granting the lock, and waits until the holder has finished and every commit is answered.
     pub(crate) async fn quiesce(&self) {
-        self.state.lock().coordinator.pause();
+        self.state.lock().coordinator.lock.pause();
         self.quiescing.cancel();
         let busy = || self.lock_status().0.is_some() || self.unanswered.load(Ordering::SeqCst) > 0;
         while busy() && !self.ended.is_cancelled() {
@@ -277,9 +277,9 @@ impl Term {
     /// How long the lock has been held, and how many clients wait for it.
     pub(crate) fn lock_status(&self) -> (Option<Duration>, usize) {
         let state = self.state.lock();
-        let holder = state.coordinator.holder();
+        let holder = state.coordinator.lock.holder();
         let held = holder.map(|(_, since)| self.started.elapsed().saturating_sub(since));
-        (held, state.coordinator.waiting())
+        (held, state.coordinator.lock.waiting())
     }
 }
 
@@ -295,7 +295,8 @@ impl Participant {
     /// Takes the lock, or queues for it; the mailbox then signals the grant.
     pub(crate) fn acquire(&self) -> bool {
         let now = self.term.started.elapsed();
-        self.term.state.lock().coordinator.acquire(self.id, now)
+        let mut state = self.term.state.lock();
+        state.coordinator.lock.acquire(self.id, now)
     }
 
     /// Notes that the client has stored an object, which may be progress in a merge.
@@ -313,7 +314,7 @@ impl Participant {
 
     fn release_in(&self, state: &mut State) {
         let now = self.term.started.elapsed();
-        let granted = state.unlock(now, |coordinator| coordinator.release(self.id, now));
+        let granted = state.unlock(now, |lock| lock.release(self.id, now));
         state.wake(granted);
     }
 

@@ -8,7 +8,7 @@ use standby_core::texts::zeo::TID_NOT_LATER;
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_store::{Command, Commit, Metadata};
 
-use super::lock::{ClientId, CommitLock, Expired, Phase};
+use super::lock::{ClientId, CommitLock, Phase};
 use super::oids::{Allocation, Oids};
 use super::transaction::Transaction;
 use super::{Conflict, Refusal};
@@ -27,7 +27,8 @@ const NEW_HISTORY_GAP: u64 = 1 << 26;
 /// `now` is a monotonic time, and `unix_now` the wall clock in seconds.
 #[derive(Debug)]
 pub struct Coordinator {
-    lock: CommitLock,
+    /// The commit lock.
+    pub lock: CommitLock,
     timeout: Duration,
     last: Tid,
     packed: Tid,
@@ -68,16 +69,6 @@ impl Coordinator {
             stage: None,
             changes: Bytes::new(),
         }
-    }
-
-    /// Takes the lock, or queues the client. A queued client calls again once it is granted the lock.
-    pub fn acquire(&mut self, client: ClientId, now: Duration) -> bool {
-        self.lock.acquire(client, now)
-    }
-
-    /// Releases the lock or leaves its queue. Returns the waiter that is granted the lock.
-    pub fn release(&mut self, client: ClientId, now: Duration) -> Option<ClientId> {
-        self.lock.release(client, now)
     }
 
     /// Forgets the queued commits up to `published`, which later lookups find in the state.
@@ -177,33 +168,8 @@ impl Coordinator {
         Command::Pack { tid }
     }
 
-    /// Takes the lock from a holder whose deadline has passed.
-    pub fn expire(&mut self, now: Duration) -> Expired {
-        self.lock.expire(now)
-    }
-
-    /// When [`Coordinator::expire`] next has an effect.
-    pub fn deadline(&self) -> Option<Duration> {
-        self.lock.deadline()
-    }
-
     /// Hands out `count` oids below `reserved`, the state's next oid.
     pub fn allocate(&mut self, count: u64, reserved: Oid) -> Allocation {
         self.oids.allocate(count, reserved)
-    }
-
-    /// Stops granting the lock, before a step-down. The holder may still finish.
-    pub fn pause(&mut self) {
-        self.lock.pause();
-    }
-
-    /// The holder, and when it got the lock.
-    pub fn holder(&self) -> Option<(ClientId, Duration)> {
-        self.lock.holder()
-    }
-
-    /// The number of clients in the lock's queue.
-    pub fn waiting(&self) -> usize {
-        self.lock.waiting()
     }
 }

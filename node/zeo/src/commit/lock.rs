@@ -36,15 +36,17 @@ struct Holder {
     phase: Phase,
 }
 
+/// Lets one client at a time vote and commit. `now` is a monotonic time.
 #[derive(Debug, Default)]
-pub(super) struct CommitLock {
+pub struct CommitLock {
     holder: Option<Holder>,
     waiting: VecDeque<ClientId>,
     paused: bool,
 }
 
 impl CommitLock {
-    pub(super) fn acquire(&mut self, client: ClientId, now: Duration) -> bool {
+    /// Takes the lock, or queues the client. A queued client calls again once it is granted the lock.
+    pub fn acquire(&mut self, client: ClientId, now: Duration) -> bool {
         if self.holder.is_none() && !self.paused {
             self.grant(client, now);
         }
@@ -75,7 +77,8 @@ impl CommitLock {
             .is_some_and(|held| held.client == client && matches!(held.phase, Phase::Voted { .. }))
     }
 
-    pub(super) fn release(&mut self, client: ClientId, now: Duration) -> Option<ClientId> {
+    /// Releases the lock or leaves its queue. Returns the waiter that is granted the lock.
+    pub fn release(&mut self, client: ClientId, now: Duration) -> Option<ClientId> {
         if self.holder.take_if(|held| held.client == client).is_none() {
             self.waiting.retain(|waiter| *waiter != client);
             return None;
@@ -88,7 +91,8 @@ impl CommitLock {
         Some(next)
     }
 
-    pub(super) fn expire(&mut self, now: Duration) -> Expired {
+    /// Takes the lock from a holder whose deadline has passed.
+    pub fn expire(&mut self, now: Duration) -> Expired {
         let due = self.deadline().is_some_and(|deadline| deadline <= now);
         let Some(&Holder { client, .. }) = self.holder.as_ref().filter(|_| due) else {
             return Expired::default();
@@ -99,22 +103,26 @@ impl CommitLock {
         }
     }
 
-    pub(super) fn deadline(&self) -> Option<Duration> {
+    /// When [`Self::expire`] next has an effect.
+    pub fn deadline(&self) -> Option<Duration> {
         match self.holder.as_ref()?.phase {
             Phase::Kept { until } | Phase::Voted { until } => Some(until),
             Phase::Busy => None,
         }
     }
 
-    pub(super) fn pause(&mut self) {
+    /// Stops granting the lock, before a step-down. The holder may still finish.
+    pub fn pause(&mut self) {
         self.paused = true;
     }
 
-    pub(super) fn holder(&self) -> Option<(ClientId, Duration)> {
+    /// The holder, and when it got the lock.
+    pub fn holder(&self) -> Option<(ClientId, Duration)> {
         self.holder.as_ref().map(|held| (held.client, held.since))
     }
 
-    pub(super) fn waiting(&self) -> usize {
+    /// The number of clients in the lock's queue.
+    pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 

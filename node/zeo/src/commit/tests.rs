@@ -71,51 +71,51 @@ fn commit(
     coordinator: &mut Coordinator,
     mut transaction: Transaction,
 ) -> standby_zeo_store::Commit {
-    assert!(coordinator.acquire(A, START));
+    assert!(coordinator.lock.acquire(A, START));
     assert_eq!(check(&mut transaction, None), Ok(Vec::new()));
     coordinator
         .conclude(A, &mut transaction, &[], START)
         .unwrap();
     let commit = coordinator.finish(A, &mut transaction, UNIX_NOW).unwrap();
-    coordinator.release(A, START);
+    coordinator.lock.release(A, START);
     commit
 }
 
 #[test]
 fn the_lock_is_granted_in_order_and_skips_clients_that_left() {
     let mut coordinator = coordinator();
-    assert!(coordinator.acquire(A, START));
+    assert!(coordinator.lock.acquire(A, START));
     for waiter in [B, C, ClientId(4), C] {
-        assert!(!coordinator.acquire(waiter, START));
+        assert!(!coordinator.lock.acquire(waiter, START));
     }
-    assert_eq!(coordinator.release(B, START), None);
-    assert_eq!(coordinator.release(A, START), Some(C));
-    assert!(!coordinator.acquire(A, START));
-    assert_eq!(coordinator.release(C, START), Some(ClientId(4)));
-    assert_eq!(coordinator.waiting(), 1);
+    assert_eq!(coordinator.lock.release(B, START), None);
+    assert_eq!(coordinator.lock.release(A, START), Some(C));
+    assert!(!coordinator.lock.acquire(A, START));
+    assert_eq!(coordinator.lock.release(C, START), Some(ClientId(4)));
+    assert_eq!(coordinator.lock.waiting(), 1);
 }
 
 #[test]
 fn a_vote_with_conflicts_keeps_the_lock_for_a_second_and_cannot_finish() {
     let mut coordinator = coordinator();
     let mut transaction = storing(X, STALE.read);
-    assert!(coordinator.acquire(A, START));
+    assert!(coordinator.lock.acquire(A, START));
     coordinator
         .conclude(A, &mut transaction, &[STALE], START)
         .unwrap();
-    assert!(!coordinator.acquire(B, START));
+    assert!(!coordinator.lock.acquire(B, START));
     assert!(coordinator.finish(A, &mut transaction, UNIX_NOW).is_none());
-    assert_eq!(coordinator.expire(LOCK_KEPT / 2), Expired::default());
+    assert_eq!(coordinator.lock.expire(LOCK_KEPT / 2), Expired::default());
     assert_eq!(
-        coordinator.expire(LOCK_KEPT),
+        coordinator.lock.expire(LOCK_KEPT),
         Expired {
             timed_out: None,
             granted: Some(B)
         }
     );
-    assert!(!coordinator.acquire(A, LOCK_KEPT));
+    assert!(!coordinator.lock.acquire(A, LOCK_KEPT));
     // B never votes, so it loses the lock in the same way.
-    assert_eq!(coordinator.expire(2 * LOCK_KEPT).granted, Some(A));
+    assert_eq!(coordinator.lock.expire(2 * LOCK_KEPT).granted, Some(A));
 }
 
 #[test]
@@ -124,15 +124,15 @@ fn a_repeated_merge_keeps_the_lock_until_it_stalls_or_times_out() {
         let mut coordinator = coordinator();
         let mut transaction = storing(X, STALE.read);
         for under_lock in [false, true] {
-            assert!(coordinator.acquire(A, START));
+            assert!(coordinator.lock.acquire(A, START));
             coordinator
                 .conclude(A, &mut transaction, &[STALE], START)
                 .unwrap();
             assert_eq!(transaction.merges_under_lock(), under_lock);
         }
-        assert!(!coordinator.acquire(B, START));
+        assert!(!coordinator.lock.acquire(B, START));
         let mut now = START;
-        while coordinator.expire(now).granted != Some(B) {
+        while coordinator.lock.expire(now).granted != Some(B) {
             // A client without the lock renews nothing.
             coordinator.renew(if now <= stalls_at { A } else { C }, &transaction, now);
             now += LOCK_KEPT;
@@ -157,7 +157,7 @@ fn the_ninth_vote_with_conflicts_fails() {
     let mut coordinator = coordinator();
     let mut transaction = storing(X, STALE.read);
     for vote in 1..=VOTES_MAX {
-        assert!(coordinator.acquire(A, START));
+        assert!(coordinator.lock.acquire(A, START));
         let result = coordinator.conclude(A, &mut transaction, &[STALE], START);
         assert_eq!(
             result.err(),
@@ -170,26 +170,26 @@ fn the_ninth_vote_with_conflicts_fails() {
 fn only_a_voted_transaction_times_out() {
     let mut coordinator = coordinator();
     let mut transaction = empty(None);
-    assert!(coordinator.acquire(A, START));
-    assert_eq!(coordinator.expire(2 * TIMEOUT), Expired::default());
+    assert!(coordinator.lock.acquire(A, START));
+    assert_eq!(coordinator.lock.expire(2 * TIMEOUT), Expired::default());
     coordinator
         .conclude(A, &mut transaction, &[], 2 * TIMEOUT)
         .unwrap();
-    assert_eq!(coordinator.deadline(), Some(3 * TIMEOUT));
-    assert_eq!(coordinator.expire(3 * TIMEOUT).timed_out, Some(A));
+    assert_eq!(coordinator.lock.deadline(), Some(3 * TIMEOUT));
+    assert_eq!(coordinator.lock.expire(3 * TIMEOUT).timed_out, Some(A));
     assert!(coordinator.finish(A, &mut transaction, UNIX_NOW).is_none());
 }
 
 #[test]
 fn a_paused_lock_lets_only_its_holder_vote() {
     let mut coordinator = coordinator();
-    assert!(coordinator.acquire(A, START));
-    assert!(!coordinator.acquire(B, START));
-    coordinator.pause();
-    assert!(coordinator.acquire(A, START));
-    assert_eq!(coordinator.release(A, START), None);
-    assert!(!coordinator.acquire(C, START));
-    assert_eq!(coordinator.holder(), None);
+    assert!(coordinator.lock.acquire(A, START));
+    assert!(!coordinator.lock.acquire(B, START));
+    coordinator.lock.pause();
+    assert!(coordinator.lock.acquire(A, START));
+    assert_eq!(coordinator.lock.release(A, START), None);
+    assert!(!coordinator.lock.acquire(C, START));
+    assert_eq!(coordinator.lock.holder(), None);
 }
 
 #[test]
@@ -220,7 +220,7 @@ fn a_given_tid_must_be_later_than_the_last_and_loadable() {
         (Tid(u64::MAX >> 1), false),
     ] {
         let mut coordinator = coordinator();
-        assert!(coordinator.acquire(A, START));
+        assert!(coordinator.lock.acquire(A, START));
         assert_eq!(
             coordinator
                 .conclude(A, &mut empty(Some(tid)), &[], START)
@@ -327,7 +327,7 @@ fn an_undo_fails_once_its_transaction_is_being_packed() {
     let mut transaction = empty(None);
     transaction.note_undo(LAST);
     coordinator.pack(LAST);
-    assert!(coordinator.acquire(A, START));
+    assert!(coordinator.lock.acquire(A, START));
     assert_eq!(
         coordinator.conclude(A, &mut transaction, &[], START),
         Err(Refusal::Packed(LAST))
@@ -411,7 +411,7 @@ fn a_vote_repeats_under_the_lock_only_the_lookups_that_a_commit_has_changed() {
     let transaction = &mut transaction;
     let coordinator = &mut coordinator;
 
-    assert!(coordinator.acquire(A, START));
+    assert!(coordinator.lock.acquire(A, START));
     assert_eq!(
         advance(vote, transaction, coordinator, LAST),
         Step::Prepare(vec![X, other])

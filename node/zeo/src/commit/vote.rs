@@ -105,7 +105,7 @@ impl Vote {
             State::Idle => (State::Prepared, Step::Prepare(transaction.pending())),
             State::Prepared => {
                 let (mut coordinator, now) = coordinator();
-                if coordinator.acquire(voter.client, now) {
+                if coordinator.lock.acquire(voter.client, now) {
                     (State::Locked, Step::Locked)
                 } else {
                     (State::Prepared, Step::AwaitLock)

@@ -132,13 +132,13 @@ impl Term {
 
     /// Stops granting the lock, before a step-down.
     pub fn pause(&mut self, now: Now) {
-        self.coordinator.pause();
+        self.coordinator.lock.pause();
         self.paused.get_or_insert(now.monotonic);
     }
 
     /// Whether the lock is held or a commit is unanswered.
     pub fn is_busy(&self) -> bool {
-        self.coordinator.holder().is_some() || !self.finishing.is_empty()
+        self.coordinator.lock.holder().is_some() || !self.finishing.is_empty()
     }
 
     /// The replica ignores a step-down if its epoch has changed meanwhile. Only a new term then
@@ -248,7 +248,7 @@ impl Term {
     /// Drops a client's transaction and releases its lock.
     pub fn forget(&mut self, id: ConnectionId, now: Now) {
         self.waiting_for_oids.remove(&id);
-        self.coordinator.release(ClientId(id), now.monotonic);
+        self.coordinator.lock.release(ClientId(id), now.monotonic);
         if let Some(mut draft) = self.drafts.remove(&id) {
             for command in draft.transaction.abort() {
                 self.submit(command, None);
@@ -259,7 +259,7 @@ impl Term {
     /// Continues everything that waits for the lock, for a deadline or for an applied command.
     /// Returns a client whose transaction has timed out.
     pub fn poll(&mut self, now: Now) -> Result<Option<ConnectionId>, PackError> {
-        let expired = self.coordinator.expire(now.monotonic);
+        let expired = self.coordinator.lock.expire(now.monotonic);
         for id in self.waiting_for_oids.clone() {
             self.allocate(id);
         }
@@ -356,7 +356,9 @@ impl Term {
 
     fn finish_pack(&mut self, now: Now) -> Result<(), PackError> {
         let ready = |pack: &mut Pack| {
-            pack.searched && self.coordinator.acquire(PACK, now.monotonic) && self.unapplied == 0
+            pack.searched
+                && self.coordinator.lock.acquire(PACK, now.monotonic)
+                && self.unapplied == 0
         };
         let Some(Pack {
             tid, mut collector, ..
@@ -371,7 +373,7 @@ impl Term {
             let intent = Intent::Garbage(oids.clone());
             self.submit(Command::Garbage { oids }, Some(intent));
         }
-        self.coordinator.release(PACK, now.monotonic);
+        self.coordinator.lock.release(PACK, now.monotonic);
         Ok(())
     }
 }
