@@ -11,9 +11,11 @@ use std::time::Duration;
 
 use standby_interface::Limit;
 use standby_interface::budget::Budget;
+use standby_zeo_protocol::Exception;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
+use crate::errors::{transaction_error, transient_error};
 use crate::limits::{
     CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, SUSPENSION_MAX, UNRESERVED_BYTES,
 };
@@ -34,14 +36,6 @@ pub(crate) struct Pools {
     objects: Pool,
 }
 
-/// Why an open transaction cannot grow.
-pub(crate) enum ObjectsRefused {
-    /// Other transactions hold the memory.
-    Contended,
-    /// It would not fit even if it were the only one.
-    TooMany,
-}
-
 impl Pools {
     pub(crate) fn new(shares: ZeoShares) -> Self {
         let bounded = |bytes| Pool::new(if shares.is_limited { bytes } else { u64::MAX });
@@ -57,21 +51,26 @@ impl Pools {
         }
     }
 
-    /// Grows `share` to cover `bytes` of a transaction's objects. A huge transaction counts as only three
-    /// quarters of the pool. A second huge one then does not fit, but ordinary ones still do.
+    /// Grows `share` to cover `bytes` for a transaction's `objects`. A huge transaction counts as only
+    /// three quarters of the pool. A second huge one then does not fit, but ordinary ones still do.
     pub(crate) fn reserve_objects(
         &self,
         share: &mut Share,
         bytes: usize,
-    ) -> Result<(), ObjectsRefused> {
+        objects: usize,
+    ) -> Result<(), Exception> {
         if self.shares.is_limited && bytes as u64 > self.shares.objects_alone {
             Limit::RequestSize.record(None);
-            return Err(ObjectsRefused::TooMany);
+            return Err(transaction_error(format!(
+                "the server's memory limit allows no transaction with {objects} objects"
+            )));
         }
         let pool_bytes = (self.objects.units as usize).saturating_mul(UNRESERVED_BYTES);
         if !self.objects.try_grow(share, bytes.min(pool_bytes / 4 * 3)) {
             Limit::RequestMemory.record(None);
-            return Err(ObjectsRefused::Contended);
+            return Err(transient_error(
+                "other open transactions take the server's memory",
+            ));
         }
         Ok(())
     }

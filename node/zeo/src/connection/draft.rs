@@ -14,9 +14,9 @@ use tokio::io::AsyncReadExt as _;
 use super::Outcome;
 use super::pending_undo::Undo;
 use crate::commit::{ClientId, Conflict, Refusal, Transaction, Vote, split_piece};
-use crate::errors::{Failure, missing_object, transaction_error, transient_error};
+use crate::errors::{Failure, missing_object, transaction_error};
 use crate::limits::{BLOB_BYTES_MAX, TRANSACTION_OBJECT_BYTES, UNRESERVED_BYTES};
-use crate::pools::{ObjectsRefused, Pools, Share};
+use crate::pools::{Pools, Share};
 use crate::shared::Shared;
 use crate::space::{Claim, Need};
 use crate::term::Term;
@@ -146,17 +146,8 @@ impl Draft {
         // that is undone or merged.
         let entries = objects + self.transaction.staged_blobs() + self.resolved.len();
         let bytes = entries * TRANSACTION_OBJECT_BYTES;
-        let reserved = self.memory.reserve_objects(&mut self.index, bytes);
-        reserved.map_err(|refused| {
-            Failure::Raise(match refused {
-                ObjectsRefused::Contended => {
-                    transient_error("other open transactions take the server's memory")
-                }
-                ObjectsRefused::TooMany => transaction_error(format!(
-                    "the server's memory limit allows no transaction with {objects} objects"
-                )),
-            })
-        })
+        let reserved = self.memory.reserve_objects(&mut self.index, bytes, objects);
+        Ok(reserved?)
     }
 
     /// Submits the full pieces. While this waits, the client's socket is not read.
