@@ -17,7 +17,7 @@ use crate::limits::{CHECKPOINT_SYNC_BYTES, ENGINE_FLUSH_FREE_BYTES};
 impl Shared {
     /// The value that the last finished checkpoint stored for a hot key, if it changed that key.
     pub fn durable_position(&self, key: &[u8]) -> Option<Bytes> {
-        self.checkpoints.durable.lock().get(key)?.clone()
+        self.durable.lock().get(key)?.clone()
     }
 
     pub(super) fn free_bytes(&self) -> u64 {
@@ -34,7 +34,7 @@ impl Shared {
         if self.is_behind_by(1) && self.free_bytes() >= ENGINE_FLUSH_FREE_BYTES {
             return self.checkpoint();
         }
-        let mut stored = self.checkpoints.stored.lock();
+        let mut stored = self.stored.lock();
         let state = self.state.read();
         let appended_bytes = state.appended_bytes;
         let file = state
@@ -52,7 +52,7 @@ impl Shared {
     }
 
     pub fn checkpoint(&self) -> Result<(), EngineError> {
-        let mut stored = self.checkpoints.stored.lock();
+        let mut stored = self.stored.lock();
         self.check_not_poisoned()?;
         let (list, changes) = {
             let mut state = self.state.write();
@@ -67,7 +67,7 @@ impl Shared {
         }
         self.or_poison(self.store_checkpoint(&stored, &next, &list, &changes))?;
         *stored = next;
-        *self.checkpoints.durable.lock() = changes;
+        *self.durable.lock() = changes;
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use super::list::{List, Segment};
 use super::read::{Window, footer_block};
 use super::retired::RetiredFiles;
 use super::shared::Shared;
-use super::state::{Checkpoints, State};
+use super::state::{State, Stored};
 use crate::disk::create_directory;
 use crate::engine::error::{Damaged, EngineError, io_error};
 use crate::engine::fjall::Store;
@@ -82,7 +82,8 @@ impl Segments {
             collecting: Mutex::default(),
             retired: RetiredFiles::default(),
             appender: Mutex::new(appender),
-            checkpoints: Checkpoints::after(&list),
+            stored: Mutex::new(Stored::of(&list)),
+            durable: Mutex::default(),
             state: RwLock::new(State {
                 list: Arc::new(list),
                 ..State::default()

@@ -16,7 +16,7 @@ use super::key::{Key, key_of};
 use super::list::List;
 use super::read;
 use super::retired::RetiredFiles;
-use super::state::{Checkpoints, State};
+use super::state::{Changes, State, Stored};
 use crate::engine::EngineErrorKind;
 use crate::engine::error::{Damaged, EngineError, io_error};
 use crate::engine::fjall::Store;
@@ -63,7 +63,11 @@ pub(in crate::engine) struct Shared {
     pub(super) retired: RetiredFiles,
     /// The write lock. It holds the writer of the unsealed segment, if there is one.
     pub(super) appender: Mutex<Option<Appender>>,
-    pub(super) checkpoints: Checkpoints,
+    /// Held during each sync of a listed segment. Of two concurrent syncs of a file, the kernel might
+    /// report a write error to only one.
+    pub(super) stored: Mutex<Stored>,
+    /// The changes of hot keys in the last finished checkpoint.
+    pub(super) durable: Mutex<Arc<Changes>>,
     pub(super) state: RwLock<State>,
     /// The first failed write or sync.
     pub(super) failure: OnceLock<Failure>,

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::list::{List, Segment};
 
@@ -58,24 +57,6 @@ impl Stored {
         Self {
             extents: extents.collect(),
             synced_bytes: 0,
-        }
-    }
-}
-
-pub(super) struct Checkpoints {
-    /// Held during each sync of a listed segment. Of two concurrent syncs of a file, the kernel might
-    /// report a write error to only one.
-    pub stored: Mutex<Stored>,
-    /// The changes of hot keys in the last finished checkpoint.
-    pub durable: Mutex<Arc<Changes>>,
-}
-
-impl Checkpoints {
-    /// The state after a checkpoint that stored `list`.
-    pub fn after(list: &List) -> Self {
-        Self {
-            stored: Mutex::new(Stored::of(list)),
-            durable: Mutex::default(),
         }
     }
 }
