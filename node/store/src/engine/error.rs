@@ -98,14 +98,8 @@ fn is_fjall_corruption(error: &fjall::Error) -> bool {
 }
 
 /// Damage that the engine's own checks found, as opposed to fjall's.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(super) struct Damaged(pub String);
-
-impl From<Damaged> for EngineError {
-    fn from(damaged: Damaged) -> Self {
-        Self::new(EngineErrorKind::Corruption, damaged)
-    }
+pub(super) fn corruption(message: String) -> EngineError {
+    EngineError::new(EngineErrorKind::Corruption, message)
 }
 
 /// Why a flush or merge failed. fjall only logs that error, so this holds its `Debug` text.

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use crate::disk::DiskFile as _;
-use crate::engine::error::{CORRUPT_KINDS, Damaged, EngineError, io_error};
+use crate::engine::error::{CORRUPT_KINDS, EngineError, corruption, io_error};
 
 /// The segments' directory, inside that of their database.
 pub(in crate::engine) const DIRECTORY: &str = "segments";
@@ -35,7 +35,7 @@ pub(super) fn ids_in(dir: &Path) -> io::Result<Vec<u64>> {
 /// Wraps an error from reading `path`. It counts as damage if the data is wrong or missing.
 pub(super) fn read_error(path: &Path, error: &io::Error) -> EngineError {
     if CORRUPT_KINDS.contains(&error.kind()) {
-        return Damaged(format!("{}: {error}", path.display())).into();
+        return corruption(format!("{}: {error}", path.display()));
     }
     write_error(path, error)
 }
@@ -162,7 +162,7 @@ impl SegmentFile {
     pub fn damaged(&self, offset: u64) -> EngineError {
         *self.unreadable_at.lock() = Some(offset);
         let path = self.path.display();
-        Damaged(format!("{path}: the record at byte {offset} is corrupt")).into()
+        corruption(format!("{path}: the record at byte {offset} is corrupt"))
     }
 
     pub fn write(self: &Arc<Self>, bytes: &[u8], offset: u64) -> Result<(), EngineError> {

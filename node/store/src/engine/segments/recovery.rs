@@ -19,7 +19,7 @@ use super::retired::RetiredFiles;
 use super::shared::Shared;
 use super::state::{State, Stored};
 use crate::disk::create_directory;
-use crate::engine::error::{Damaged, EngineError, io_error};
+use crate::engine::error::{EngineError, corruption, io_error};
 use crate::engine::fjall::Store;
 use crate::engine::interface::Batch;
 use crate::engine::options::{FjallOptions, open_files_max};
@@ -70,7 +70,9 @@ impl Segments {
             let segment = Segment::new(file, index, listed.footer, listed.dead.clone());
             if segment.listed() != *listed {
                 let path = segment.file.path.display();
-                return Err(Damaged(format!("{path} has other records than are listed")).into());
+                return Err(corruption(format!(
+                    "{path} has other records than are listed"
+                )));
             }
             segments.push(Arc::new(segment));
         }
@@ -133,7 +135,7 @@ fn index_in_footer(file: &Arc<SegmentFile>, footer: Footer, listed: &Listed) -> 
 
 /// Reads the list of the segments in `dir`. Returns `None` if the database has its records in tables.
 fn read_list(store: &Store, dir: &Path) -> Result<Option<BTreeMap<u64, Listed>>, EngineError> {
-    let damaged = || Damaged(format!("the list of {} is incomplete", dir.display())).into();
+    let damaged = || corruption(format!("the list of {} is incomplete", dir.display()));
     let Some(header) = store.get(LIST_KEY)? else {
         // If segments exist, their list is lost. Opening the database as tables would hide all records.
         return if dir.exists() {

@@ -18,7 +18,7 @@ use super::read;
 use super::retired::RetiredFiles;
 use super::state::{Changes, State, Stored};
 use crate::engine::EngineErrorKind;
-use crate::engine::error::{Damaged, EngineError, io_error};
+use crate::engine::error::{EngineError, corruption, io_error};
 use crate::engine::fjall::Store;
 use crate::engine::interface::Batch;
 use crate::engine::options::{DamageHook, FjallOptions};
@@ -48,7 +48,7 @@ impl Failure {
 
     pub fn error(&self) -> EngineError {
         match self {
-            Self::Damaged(message) => Damaged(message.clone()).into(),
+            Self::Damaged(message) => corruption(message.clone()),
             Self::Io(kind, message) => io_error(io::Error::new(*kind, message.clone())),
         }
     }

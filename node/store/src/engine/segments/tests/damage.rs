@@ -1,7 +1,7 @@
 //! Damaged segments: a read never returns wrong data, and the scrub and a salvage name the damage.
 
 use super::*;
-use crate::engine::error::Damaged;
+use crate::engine::error::corruption;
 use crate::engine::{AfterBreak, DamageHook, Reclaimed, Remains};
 
 /// Three segments with some dead records. The last is unsealed.
@@ -160,10 +160,10 @@ fn only_damage_in_the_current_database_is_reported() {
     let segments = Segments::open(&database, &store, &options)
         .unwrap()
         .unwrap();
-    segments.report_damage(&Damaged("in a copy".into()).into());
+    segments.report_damage(&corruption("in a copy".into()));
     store.mark_current();
     store.remove_when_unused(true);
-    segments.report_damage(&Damaged("in a replaced state".into()).into());
+    segments.report_damage(&corruption("in a replaced state".into()));
     store.remove_when_unused(false);
     drop((segments, store));
     assert!(reports.try_recv().is_err());
