@@ -3,16 +3,11 @@
 use std::io::{self, Write as _};
 
 use standby_diagnosis::text::escape;
-use tokio::io::{AsyncRead, AsyncWrite};
+use standby_zeo_transfer::client::Socket;
 use tokio::time::{Instant, sleep};
 
 use crate::limits::{RECONNECT_INTERVAL, RECONNECT_TIMEOUT};
 use crate::{Error, Result};
-
-/// A connection to a node, after any TLS handshake.
-pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
 /// Opens connections to a cluster's primary.
 pub trait Primary {

@@ -12,9 +12,10 @@ mod limits;
 pub mod report;
 pub mod zeo;
 
-pub use connection::{Primary, Socket};
+pub use connection::Primary;
 pub use error::{Error, Result};
 pub use report::Report;
+pub use standby_zeo_transfer::client::Socket;
 
 /// How much a rewind reports.
 #[derive(Clone, Copy, Debug)]

@@ -17,7 +17,7 @@ use standby_zeo_protocol::{
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-pub use connect::{ClientOptions, Tls};
+pub use connect::{ClientOptions, Socket, Tls};
 pub use storage::{Revision, Store, TransactionId};
 
 use crate::limits::{INVALIDATIONS_MAX, READ_BYTES, WRITE_BYTES};

@@ -95,12 +95,13 @@ impl Tls {
     }
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+/// A connection to a node, after any TLS handshake.
+pub trait Socket: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Socket for T {}
 
-async fn dial(address: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Stream>> {
-    let stream: Box<dyn Stream> = if address.contains('/') {
+async fn dial(address: &str, tls: Option<&Tls>) -> io::Result<Box<dyn Socket>> {
+    let stream: Box<dyn Socket> = if address.contains('/') {
         Box::new(UnixStream::connect(address).await?)
     } else {
         let stream = TcpStream::connect(address).await?;
