@@ -60,10 +60,8 @@ impl Coordinator {
             previous,
             tid: self.last,
             metadata: Metadata {
-                status: b' ',
-                user: Bytes::new(),
                 description: Bytes::from_static(NEW_HISTORY_DESCRIPTION),
-                extension: Bytes::new(),
+                ..Metadata::default()
             },
             new_objects: 0,
             stage: None,
@@ -122,11 +120,8 @@ impl Coordinator {
             },
             Some(conflict) => return Err(Refusal::Conflict(*conflict)),
         };
-        if self.lock.set_phase(client, phase) {
-            Ok(())
-        } else {
-            Err(Refusal::Invalid("the commit lock is not held".to_owned()))
-        }
+        let is_held = self.lock.set_phase(client, phase);
+        is_held.ok_or_else(|| Refusal::Invalid("the commit lock is not held".to_owned()))
     }
 
     /// Keeps the lock for a holder that has stored a merged object, up to the transaction timeout.

@@ -78,10 +78,7 @@ impl Meter {
             None => self.memory.try_grow_to(reserved, Priority::High),
             Some(_) => self.memory.try_grow_to(reserved, Priority::Low),
         };
-        if !fits {
-            return Err(Stopped::NeedsMemory(self.bytes));
-        }
-        Ok(())
+        fits.ok_or(Stopped::NeedsMemory(self.bytes))
     }
 
     /// Counts the record that `oid` has at `tid`, or refuses it if it can never fit.

@@ -393,9 +393,6 @@ async fn confirm(
 
 /// A server sends invalidations only for the commits of other clients.
 fn check_sole_writer(client: &mut Client) -> Result<(), TransferError> {
-    if client.take_invalidations().is_empty() {
-        Ok(())
-    } else {
-        Err(TransferError::OtherWriter)
-    }
+    let is_alone = client.take_invalidations().is_empty();
+    is_alone.ok_or(TransferError::OtherWriter)
 }

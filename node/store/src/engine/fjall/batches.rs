@@ -131,10 +131,7 @@ impl Reader {
     }
 
     fn require<const N: usize>(&mut self, expected: [u8; N]) -> io::Result<()> {
-        if self.field()? != expected {
-            return Err(ErrorKind::InvalidData.into());
-        }
-        Ok(())
+        (self.field()? == expected).ok_or_else(|| ErrorKind::InvalidData.into())
     }
 
     /// Allocates nothing, because `bytes` may be garbage.
