@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use standby_api::{names, site};
+use standby_api::names;
 
 use super::meta;
 use super::pki::{Authority, Issued};
@@ -91,36 +91,6 @@ pub fn named_authority(cluster: &ValidatedCluster, name: String, authority: &Aut
     secret
 }
 
-/// The Secret that applications use.
-#[must_use]
-pub fn client(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(cluster, client_name(&cluster.name), issued)
-}
-
-/// A declared user's Secret.
-#[must_use]
-pub fn user(cluster: &ValidatedCluster, user: &str, issued: &Issued) -> Secret {
-    leaf(cluster, user_name(&cluster.name, user), issued)
-}
-
-/// The Secret that the operator authenticates to nodes with.
-#[must_use]
-pub fn operator(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(cluster, operator_name(&cluster.name), issued)
-}
-
-/// The Secret of the archiver's control port.
-#[must_use]
-pub fn archiver(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(cluster, archiver_name(&cluster.name), issued)
-}
-
-/// The mirror's Secret.
-#[must_use]
-pub fn mirror(cluster: &ValidatedCluster, issued: &Issued) -> Secret {
-    leaf(cluster, mirror_name(&cluster.name), issued)
-}
-
 /// A node's Secret.
 #[must_use]
 pub fn node(cluster: &ValidatedCluster, pod: &str, issued: &Issued) -> Secret {
@@ -147,13 +117,9 @@ pub fn add_feed(node: &mut Secret, issued: &Issued) {
     node.data.get_or_insert_default().extend(data);
 }
 
-/// The Secret that the administrator copies to another site.
+/// The Secret `name`, which holds a certificate, its key and the CAs to trust.
 #[must_use]
-pub fn site(cluster: &ValidatedCluster, site: &str, issued: &Issued) -> Secret {
-    leaf(cluster, site::site_secret_name(&cluster.name, site), issued)
-}
-
-fn leaf(cluster: &ValidatedCluster, name: String, issued: &Issued) -> Secret {
+pub fn leaf(cluster: &ValidatedCluster, name: String, issued: &Issued) -> Secret {
     let data = [
         (KEY_CERTIFICATE, issued.certificate_pem.as_str()),
         (KEY_PRIVATE, issued.key_pem.as_str()),

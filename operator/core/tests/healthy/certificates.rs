@@ -59,7 +59,8 @@ impl Certificates {
         for (index, subject) in SUBJECTS.iter().enumerate() {
             if ca.renewal(&self.leaves[index], subject, now).is_some() {
                 let issued = ca.issue(subject, now).expect("a certificate");
-                self.leaves[index] = secret::client(cluster, &issued);
+                self.leaves[index] =
+                    secret::leaf(cluster, secret::client_name(&cluster.name), &issued);
                 self.issued[index] += 1;
             }
         }

@@ -198,11 +198,19 @@ fn secrets_have_the_documented_names_and_keys() {
         text("db-ca", "tls.crt tls.key")
     );
     assert_eq!(
-        keys(&secret::client(&cluster(), &issued)),
+        keys(&secret::leaf(
+            &cluster(),
+            secret::client_name(&cluster().name),
+            &issued
+        )),
         text("db-client-tls", all)
     );
     assert_eq!(
-        keys(&secret::operator(&cluster(), &issued)),
+        keys(&secret::leaf(
+            &cluster(),
+            secret::operator_name(&cluster().name),
+            &issued
+        )),
         text("db-operator-tls", all)
     );
     assert_eq!(
@@ -490,7 +498,7 @@ fn a_users_name_is_its_common_name_but_no_dns_name() {
     assert_eq!(name.expect("a common name").as_str(), Ok("db-1"));
     assert_eq!(subject.names(), ["db-1.user.standby.dev"]);
 
-    let stored = secret::user(&cluster(), "db-1", &issued);
+    let stored = secret::leaf(&cluster(), secret::user_name("db", "db-1"), &issued);
     assert_eq!(authority.renewal(&stored, &subject, now()), None);
     let later = authority.renewal(&stored, &subject, now() + days(800));
     assert!(matches!(later, Some(Renewal::Due(_))), "{later:?}");

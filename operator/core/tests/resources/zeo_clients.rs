@@ -55,7 +55,11 @@ fn mount_secrets(root: &Path) -> String {
         &secret::node(&cluster, "db-1", &issue(&NODE)),
         &root.join("node"),
     );
-    let client = secret::client(&cluster, &issue(&Subject::Client));
+    let client = secret::leaf(
+        &cluster,
+        secret::client_name(&cluster.name),
+        &issue(&Subject::Client),
+    );
     mount(&client, &root.join("tls"));
     client.metadata.name.expect("the Secret has a name")
 }

@@ -113,7 +113,8 @@ fn a_site_certificate_is_unknown_to_the_cluster_ca_and_is_renewed() {
     };
     assert!(is_signed_by(&feed) && !is_signed_by(&own));
 
-    let stored = secret::site(&home(), "b", &issued);
+    let name = standby_api::site::site_secret_name(&home().name, "b");
+    let stored = secret::leaf(&home(), name, &issued);
     assert_eq!(feed.renewal(&stored, &site, now), None);
     let later = now + SignedDuration::from_hours(24 * 2 * 365);
     assert_eq!(

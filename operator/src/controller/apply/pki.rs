@@ -11,7 +11,7 @@ use serde_json::json;
 use standby_api::names;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
-    Authority, Issued, PkiError, Renewal, Subject, extra_names, write_times,
+    Authority, PkiError, Renewal, Subject, extra_names, write_times,
 };
 use standby_operator_core::resources::{backup, ca_rotation, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -224,8 +224,7 @@ async fn leaves(
 ) -> ApplyOutcome {
     let mut outcome = ApplyOutcome::default();
     let name = secret::client_name(&cluster.name);
-    let client = |issued: &Issued| secret::client(cluster, issued);
-    let client = leaf(context, cluster, authority, &name, &Subject::Client, client).await;
+    let client = leaf(context, cluster, authority, &name, &Subject::Client).await;
     outcome.record(Impact::Clients, client);
     let skips_nodes = Mutant::FirstCertificateStandsForAll.is_on()
         && cluster.certificates.revocation.is_some()
@@ -236,9 +235,7 @@ async fn leaves(
     }
     if cluster.backups.archive.is_some() {
         let name = secret::archiver_name(&cluster.name);
-        let build = |issued: &Issued| secret::archiver(cluster, issued);
-        let subject = Subject::Archiver;
-        let own = leaf(context, cluster, authority, &name, &subject, build).await;
+        let own = leaf(context, cluster, authority, &name, &Subject::Archiver).await;
         outcome.record(Impact::Indirect, own);
         if let Some(feed) = feed {
             outcome.check(site_leaf(context, cluster, feed, backup::SITE).await);
@@ -246,14 +243,11 @@ async fn leaves(
     }
     if cluster.backups.followed().is_some() {
         let name = secret::mirror_name(&cluster.name);
-        let build = |issued: &Issued| secret::mirror(cluster, issued);
-        let own = leaf(context, cluster, authority, &name, &Subject::Mirror, build).await;
+        let own = leaf(context, cluster, authority, &name, &Subject::Mirror).await;
         outcome.record(Impact::Indirect, own);
     }
     let name = secret::operator_name(&cluster.name);
-    let operator = |issued: &Issued| secret::operator(cluster, issued);
-    let subject = Subject::Operator;
-    let operator = leaf(context, cluster, authority, &name, &subject, operator).await;
+    let operator = leaf(context, cluster, authority, &name, &Subject::Operator).await;
     if let Some(own) = outcome.record(Impact::Indirect, operator) {
         outcome.tls = OperatorTls::from_secret(&own).map(Arc::new);
     }
@@ -336,9 +330,7 @@ async fn user_leaves(
         if !may_create && outcome.check(exists(context, cluster, &name).await) != Some(true) {
             continue;
         }
-        let build = |issued: &Issued| secret::user(cluster, user, issued);
-        let subject = Subject::User(user);
-        let own = leaf(context, cluster, authority, &name, &subject, build).await;
+        let own = leaf(context, cluster, authority, &name, &Subject::User(user)).await;
         outcome.record(Impact::Clients, own);
     }
 }
@@ -360,8 +352,7 @@ async fn site_leaf(
     site: &str,
 ) -> Result<(Secret, bool), StepError> {
     let name = site_secret_name(&cluster.name, site);
-    let build = |issued: &Issued| secret::site(cluster, site, issued);
-    leaf(context, cluster, feed, &name, &Subject::Site(site), build).await
+    leaf(context, cluster, feed, &name, &Subject::Site(site)).await
 }
 
 async fn leaf(
@@ -370,10 +361,15 @@ async fn leaf(
     authority: &Authority,
     name: &str,
     subject: &Subject<'_>,
-    build: impl Fn(&Issued) -> Secret,
 ) -> Result<(Secret, bool), StepError> {
     let renewal = |stored: &Secret, now| authority.renewal(stored, subject, now);
-    let issue = |now| Ok(build(&authority.issue(subject, now)?));
+    let issue = |now| {
+        Ok(secret::leaf(
+            cluster,
+            name.to_owned(),
+            &authority.issue(subject, now)?,
+        ))
+    };
     ensure_secret(context, cluster, name, renewal, issue).await
 }
 

@@ -487,9 +487,17 @@ async fn serve_certificates(server: &mut Server, pod: &str) {
     secret::add_site_secrets(&mut node, &ca);
     for stored in [
         secret::authority(&cluster(), &ca),
-        secret::client(&cluster(), &issue(&Subject::Client)),
+        secret::leaf(
+            &cluster(),
+            secret::client_name(&cluster().name),
+            &issue(&Subject::Client),
+        ),
         node,
-        secret::operator(&cluster(), &issue(&Subject::Operator)),
+        secret::leaf(
+            &cluster(),
+            secret::operator_name(&cluster().name),
+            &issue(&Subject::Operator),
+        ),
     ] {
         let stored = serde_json::to_value(&stored).expect("json");
         serve(server, 200, stored).await;
@@ -611,8 +619,16 @@ async fn ca_rotation_step_uses_compare_and_swap() {
     let asked = stored.metadata.annotations.get_or_insert_default();
     asked.insert("standby.dev/rotate-ca".into(), "true".into());
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
-    let client = secret::client(&cluster(), &issue(&Subject::Client));
-    let operator = secret::operator(&cluster(), &issue(&Subject::Operator));
+    let client = secret::leaf(
+        &cluster(),
+        secret::client_name(&cluster().name),
+        &issue(&Subject::Client),
+    );
+    let operator = secret::leaf(
+        &cluster(),
+        secret::operator_name(&cluster().name),
+        &issue(&Subject::Operator),
+    );
     let run = tokio::spawn(async move {
         pki::ensure_all(&context, &cluster(), &[], false)
             .await

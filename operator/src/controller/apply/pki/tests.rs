@@ -58,12 +58,14 @@ async fn certificates_of_a_paused_cluster_are_renewed_before_they_expire() {
     let long_ago = now - SignedDuration::from_hours(24 * 3 * 365);
     let issue = |subject, at| ca.issue(subject, at).expect("certificate is issued");
     let stored = json!(secret::authority(&cluster(), &ca));
-    let client = json!(secret::client(
+    let client = json!(secret::leaf(
         &cluster(),
+        secret::client_name(&cluster().name),
         &issue(&Subject::Client, long_ago)
     ));
-    let operator = json!(secret::operator(
+    let operator = json!(secret::leaf(
         &cluster(),
+        secret::operator_name(&cluster().name),
         &issue(&Subject::Operator, now)
     ));
     let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
@@ -88,9 +90,17 @@ async fn secret_of_an_earlier_cluster_is_not_overwritten() {
         pod: "db-1",
     };
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
-    let client = json!(secret::client(&cluster(), &issue(&Subject::Client)));
+    let client = json!(secret::leaf(
+        &cluster(),
+        secret::client_name(&cluster().name),
+        &issue(&Subject::Client)
+    ));
     let node = json!(secret::node(&earlier(), "db-1", &issue(&subject)));
-    let operator = json!(secret::operator(&cluster(), &issue(&Subject::Operator)));
+    let operator = json!(secret::leaf(
+        &cluster(),
+        secret::operator_name(&cluster().name),
+        &issue(&Subject::Operator)
+    ));
     let stored = json!(secret::authority(&cluster(), &ca));
     let pods = ["db-1".to_owned()];
     let run = tokio::spawn(async move { ensure(&context, &cluster(), &pods).await });
@@ -111,7 +121,13 @@ async fn identity_of_an_earlier_cluster_is_ignored() {
     let issued = ca
         .issue(&Subject::Operator, now)
         .expect("certificate is issued");
-    let stored = |cluster: &ValidatedCluster| json!(secret::operator(cluster, &issued));
+    let stored = |cluster: &ValidatedCluster| {
+        json!(secret::leaf(
+            cluster,
+            secret::operator_name(&cluster.name),
+            &issued
+        ))
+    };
     for (stored, taken) in [(stored(&earlier()), false), (stored(&cluster()), true)] {
         let (context, mut server) = context();
         let uid = cluster().uid;
@@ -136,10 +152,18 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     let before_feed = [
         secret::authority(&home, &ca),
         secret::named_authority(&home, "db-feed-ca".into(), &feed),
-        secret::client(&home, &issue(&Subject::Client)),
+        secret::leaf(
+            &home,
+            secret::client_name(&home.name),
+            &issue(&Subject::Client),
+        ),
         secret::node(&home, "db-1", &issue(&subject)),
     ];
-    let operator = json!(secret::operator(&home, &issue(&Subject::Operator)));
+    let operator = json!(secret::leaf(
+        &home,
+        secret::operator_name(&home.name),
+        &issue(&Subject::Operator)
+    ));
     let run =
         tokio::spawn(async move { ensure_all(&context, &home, &["db-1".into()], false).await });
     for stored in before_feed {
