@@ -7,9 +7,9 @@ use standby_api::reasons::SiteReason;
 use standby_control::{ConvertError, v1};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View, ViewError};
 use standby_operator_core::model::{
-    Capabilities, CpuPressure, FeedReport, FeedState, KvHash, LinkLoss, LinkState, MtuProbes,
-    NodeReport, NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport,
-    SiteSubscriber, StorageReport, Subscription, Superseded, UsersReport, WriteStall,
+    CpuPressure, FeedReport, FeedState, KvHash, LinkLoss, LinkState, MtuProbes, NodeReport,
+    NodeRole, Peer, Pressure, PrimaryLink, ScrubFinding, ScrubPass, ScrubReport, SiteSubscriber,
+    StorageReport, Subscription, Superseded, UsersReport, WriteStall,
 };
 
 /// A malformed report.
@@ -84,9 +84,7 @@ pub fn report(
         received_bytes: report.received_bytes,
         applying: Micros::from_millis(report.applying_ms),
         syncing: Micros::from_millis(report.syncing_ms),
-        capabilities: Capabilities {
-            level_max: report.level_max,
-        },
+        level_max: report.level_max,
         level: report.level,
         has_holes: report.has_holes,
         forwards: report.forwards,

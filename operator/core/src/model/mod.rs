@@ -39,8 +39,7 @@ pub use pressure::{CpuPressure, LinkLoss, MtuProbes, Pressure};
 pub use problem::{Aspect, Problem};
 pub use relay::{HostWithoutRelay, RelayAbsence, RelayFacts, RelayHosts};
 pub use report::{
-    Capabilities, LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, UsersReport,
-    WriteStall,
+    LinkState, NodeReport, NodeRole, Peer, PrimaryLink, StorageReport, UsersReport, WriteStall,
 };
 pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};
 pub use slow_node::{Shortage, SlowNode};

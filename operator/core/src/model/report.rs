@@ -95,13 +95,6 @@ pub struct WriteStall {
     pub nodes: Vec<NodeId>,
 }
 
-/// What a node's build supports.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Capabilities {
-    /// The highest format level.
-    pub level_max: u32,
-}
-
 /// One status report from a node.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(
@@ -177,8 +170,8 @@ pub struct NodeReport {
     pub storage: StorageReport,
     /// The bytes that this run has received from primaries. Zero if the node does not report it.
     pub received_bytes: u64,
-    /// What the node's build supports.
-    pub capabilities: Capabilities,
+    /// The highest format level that the node's build supports.
+    pub level_max: u32,
     /// The format level stored on the volume.
     pub level: u32,
     /// The node lacks old revisions that a fast recovery skipped.
@@ -297,7 +290,7 @@ impl NodeReport {
 
     /// Whether the node's build can read and write the formats of `level`.
     pub(crate) fn supports_level(&self, level: u32) -> bool {
-        level <= self.capabilities.level_max.max(limits::LEVEL_MIN)
+        level <= self.level_max.max(limits::LEVEL_MIN)
     }
 
     /// Whether the node refuses to take part in replication, for any reason.

@@ -74,7 +74,7 @@ fn refused_command_raises_an_event() {
 fn needing_level_six() -> Observation {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.desired.format_level = 6;
-    (1..=3).for_each(|serial| observation.report_of(serial).capabilities.level_max = 7);
+    (1..=3).for_each(|serial| observation.report_of(serial).level_max = 7);
     observation
 }
 
@@ -99,7 +99,7 @@ fn level_is_not_raised_without_need_or_without_every_node() {
             None,
         ),
         (
-            |observation| observation.report_of(3).capabilities.level_max = 5,
+            |observation| observation.report_of(3).level_max = 5,
             Some("db-3, whose image"),
         ),
         (
@@ -138,7 +138,7 @@ fn level_is_not_raised_without_need_or_without_every_node() {
 fn node_below_the_recorded_level_is_reported() {
     let mut observation = needing_level_six();
     observation.recorded_level = 6;
-    observation.report_of(3).capabilities.level_max = 5;
+    observation.report_of(3).level_max = 5;
     assert!(emits(&planned(&observation), EventReason::UnsupportedImage));
 }
 

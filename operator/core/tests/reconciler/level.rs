@@ -16,7 +16,7 @@ fn pushed_levels(driver: &Driver) -> Vec<u32> {
 }
 
 fn support_level_six(driver: &mut Driver) {
-    (1..=3).for_each(|serial| driver.world.report_of(serial).capabilities.level_max = 6);
+    (1..=3).for_each(|serial| driver.world.report_of(serial).level_max = 6);
 }
 
 #[test]

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, Container, CpuPressure, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole,
-    Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream,
-    UsersReport, WriteStall, cluster_facts,
+    Container, CpuPressure, HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation,
+    Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream, UsersReport,
+    WriteStall, cluster_facts,
 };
 
 use super::{Host, Pod, Pvc, Sim};
@@ -246,7 +246,7 @@ impl Sim {
                 }),
                 ..StorageReport::default()
             },
-            capabilities: Capabilities { level_max: 5 },
+            level_max: 5,
             feed: process.feed.clone(),
             node: node.clone(),
             ..fixtures::report(1, view)

@@ -7,9 +7,9 @@ use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 
 use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
-    Action, BalanceFacts, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport,
-    HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure,
-    PrimaryLink, PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
+    Action, BalanceFacts, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
+    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink,
+    PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -124,7 +124,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         memory_full: None,
         storage: StorageReport::default(),
         received_bytes: 0,
-        capabilities: Capabilities::default(),
+        level_max: 0,
         level: 0,
         has_holes: false,
         forwards: false,

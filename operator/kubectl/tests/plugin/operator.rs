@@ -9,9 +9,9 @@ use standby_api::{DataLoss, StandbyCluster};
 use standby_core::detect::Loss;
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_operator_core::model::{
-    Capabilities, Container, FeedReport, HostFacts, LinkState, Moment, NodeFacts, NodeReport,
-    NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, Recorded,
-    StorageReport, Stream, cluster_facts, role_in,
+    Container, FeedReport, HostFacts, LinkState, Moment, NodeFacts, NodeReport, NodeRole,
+    Observation, Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream,
+    cluster_facts, role_in,
 };
 use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::{Settings, validate};
@@ -244,7 +244,7 @@ impl Operator {
             memory_full: None,
             storage: StorageReport::default(),
             received_bytes: 0,
-            capabilities: Capabilities::default(),
+            level_max: 0,
             level: 0,
             has_holes: false,
             forwards: false,

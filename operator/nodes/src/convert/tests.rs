@@ -66,7 +66,7 @@ fn version_gates_are_converted() {
         ..v1::Report::default()
     };
     let report = report(wire, "pod", Micros(0)).expect("a valid report");
-    assert_eq!((report.capabilities.level_max, report.level), (3, 2));
+    assert_eq!((report.level_max, report.level), (3, 2));
     assert_eq!((report.has_holes, report.peers[0].lag_bytes), (true, 7));
     assert!(report.forwards);
     assert_eq!(report.refused_command.as_deref(), Some("unknown command"));

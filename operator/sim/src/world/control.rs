@@ -10,8 +10,8 @@ use standby_core::replica::{
 use standby_core::{ClusterId, Micros, View};
 use standby_interface::StateMachine;
 use standby_operator_core::model::{
-    Capabilities, FeedReport, LinkState, NodeReport, NodeRole, Peer, Pressure, PrimaryLink,
-    StorageReport, Subscription, WriteStall,
+    FeedReport, LinkState, NodeReport, NodeRole, Peer, Pressure, PrimaryLink, StorageReport,
+    Subscription, WriteStall,
 };
 
 use super::{Command, Event, NodeEvent, Packet, ProcRef, Push, World};
@@ -199,7 +199,7 @@ impl<W: Workload> World<W> {
             memory_full: None,
             storage: StorageReport::default(),
             received_bytes: 0,
-            capabilities: Capabilities::default(),
+            level_max: 0,
             level: 0,
             has_holes: process.state.has_holes(),
             forwards: false,

@@ -54,11 +54,11 @@ fn cluster_is_planned_the_same_whatever_its_group_does() {
         }),
         (Phase::Healthy, |observation| {
             observation.cluster.desired.format_level = 6;
-            (1..=3).for_each(|n| observation.report_of(n).capabilities.level_max = 6);
+            (1..=3).for_each(|n| observation.report_of(n).level_max = 6);
         }),
     ];
     let groups: [Change; 3] = [
-        |observation| (1..=3).for_each(|n| observation.member_report(n).capabilities.level_max = 6),
+        |observation| (1..=3).for_each(|n| observation.member_report(n).level_max = 6),
         |observation| (1..=3).for_each(|n| observation.cut_off(n)),
         |observation| {
             observation
@@ -126,7 +126,7 @@ fn unreachable_group_does_not_affect_ready() {
 fn reachable_member_with_an_old_image_defers_the_format_level() {
     let mut observation = observed_with_group();
     observation.cluster.desired.format_level = 6;
-    (1..=3).for_each(|n| observation.report_of(n).capabilities.level_max = 6);
+    (1..=3).for_each(|n| observation.report_of(n).level_max = 6);
     let plan = steady_plan(&observation);
     assert_eq!(plan.raised_level, None);
     assert!(plan.deferred[0].why.contains("db-eu-1"), "{plan}");

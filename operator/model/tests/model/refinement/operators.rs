@@ -11,10 +11,9 @@ use standby_core::replica::{self, RoleKind, Status};
 use standby_core::{Micros, View};
 use standby_model::views::cluster_id;
 use standby_operator_core::model::{
-    Action, BalanceFacts, Capabilities, ClusterFacts, Container, DesiredResources, FeedReport,
-    HostFacts, LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts,
-    Precondition, Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall,
-    check_record,
+    Action, BalanceFacts, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
+    LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
+    Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -134,7 +133,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         memory_full: None,
         storage: StorageReport::default(),
         received_bytes: 0,
-        capabilities: Capabilities::default(),
+        level_max: 0,
         level: 0,
         has_holes: false,
         forwards: false,
