@@ -14,12 +14,6 @@ const MEMORY_LIMIT_MIN_BYTES: u64 = 4 << 20;
 /// One validation error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// A field that the API server always sets is missing.
-    #[error("{field} is missing: the resource did not come from an API server")]
-    Missing {
-        /// The field's path.
-        field: &'static str,
-    },
     /// The name is not usable as a prefix for pod and Service names.
     #[error(
         "metadata.name must start with a letter, contain only a-z, 0-9 and -, and have at most \
@@ -45,22 +39,6 @@ pub enum Invalid {
     /// Strict durability needs at least two instances.
     #[error("spec.instances: 1 needs spec.durability: Available, was Strict")]
     SingleStrict,
-    /// The storage size is malformed or too small.
-    #[error("spec.storage.size must be a quantity of at least 1Gi, such as 10Gi, was {given:?}")]
-    Size {
-        /// The rejected value.
-        given: String,
-    },
-    /// The quota does not fit the volume.
-    #[error(
-        "spec.etcd.quotaBackendBytes must be less than spec.storage.size ({size}), was {given}"
-    )]
-    Quota {
-        /// The size of the volume.
-        size: String,
-        /// The rejected value.
-        given: i64,
-    },
     /// The spec has settings of an interface that the cluster does not serve.
     #[error("{field} needs spec.interface: {needs:?}, was {given:?}")]
     OtherInterface {
@@ -70,12 +48,6 @@ pub enum Invalid {
         needs: Interface,
         /// The cluster's interface.
         given: Interface,
-    },
-    /// The ZEO storage name is malformed.
-    #[error("spec.zeo.storageName must have 1 to 64 letters, digits or . _ -, was {given:?}")]
-    StorageName {
-        /// The rejected value.
-        given: String,
     },
     /// The ZEO pack schedule is malformed.
     #[error("spec.zeo.pack.{problem}")]

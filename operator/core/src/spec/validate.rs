@@ -240,7 +240,8 @@ impl Validator {
 
     fn present(&mut self, field: &'static str, value: Option<String>) -> String {
         value.unwrap_or_else(|| {
-            self.0.push(Invalid::Missing { field });
+            let problem = "is missing: the resource did not come from an API server";
+            self.0.push(Invalid::field(field, problem));
             String::new()
         })
     }
@@ -267,15 +268,9 @@ impl Validator {
     }
 
     fn size(&mut self, size: &Quantity) -> u64 {
-        match quantity::whole(size) {
-            Some(bytes) if bytes >= STORAGE_BYTES_MIN => bytes,
-            _ => {
-                self.0.push(Invalid::Size {
-                    given: size.0.clone(),
-                });
-                0
-            }
-        }
+        let bytes = quantity::whole(size).filter(|bytes| *bytes >= STORAGE_BYTES_MIN);
+        let expected = "a quantity of at least 1Gi, such as 10Gi";
+        or_error(bytes, "spec.storage.size", expected, &size.0, &mut self.0).unwrap_or(0)
     }
 
     fn storage(&mut self, storage: &Storage, size_bytes: u64) -> ValidatedStorage {

@@ -490,10 +490,15 @@ fn validation_reports_all_errors_at_once() {
             .0
             .iter()
             .any(|one| matches!(one, Invalid::SingleStrict)),
-        invalid
-            .0
-            .iter()
-            .any(|one| matches!(one, Invalid::Size { .. })),
+        invalid.0.iter().any(|one| {
+            matches!(
+                one,
+                Invalid::Form {
+                    field: "spec.storage.size",
+                    ..
+                }
+            )
+        }),
         invalid
             .0
             .iter()

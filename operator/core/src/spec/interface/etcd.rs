@@ -87,8 +87,9 @@ fn quota(
         }
         let bytes = u64::try_from(given).ok().filter(fits);
         if bytes.is_none() {
-            let size = storage?.size.0.clone();
-            errors.push(Invalid::Quota { size, given });
+            let size = &storage?.size.0;
+            let problem = format!("must be less than spec.storage.size ({size}), was {given}");
+            errors.push(Invalid::field("spec.etcd.quotaBackendBytes", problem));
         }
         return bytes;
     }

@@ -67,8 +67,8 @@ fn storage_flag(name: &str) -> Result<String, Invalid> {
     if STORAGE_NAME_LENGTH.contains(&name.len()) && name.bytes().all(is_allowed) {
         return Ok(format!("--zeo-storage={name}"));
     }
-    let given = name.to_owned();
-    Err(Invalid::StorageName { given })
+    let problem = format!("must have 1 to 64 letters, digits or . _ -, was {name:?}");
+    Err(Invalid::field("spec.zeo.storageName", problem))
 }
 
 /// The node takes whole seconds, so a fraction is rounded up.
