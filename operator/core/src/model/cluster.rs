@@ -309,11 +309,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         automatic: cluster.failover_mode == FailoverMode::Automatic,
         synchronous_standbys: cluster.synchronous_standbys,
         replace_slow_nodes: cluster.replace_slow_nodes,
-        thresholds: Thresholds {
-            phi: f64::from(cluster.detection.phi),
-            silence_min: cluster.detection.silence_min,
-            silence_max: cluster.detection.silence_max,
-        },
+        thresholds: cluster.detection.thresholds,
         replace_after: cluster.replace_after,
         stuck_write_timeout: cluster.detection.stuck_writes,
         requests: requests.unwrap_or_default(),

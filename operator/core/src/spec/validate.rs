@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::{
     Deletion, Durability, Promotion, StandbyCluster, StandbyClusterSpec, Storage, names,
 };
+use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::certificates::{self, Certificates};
@@ -313,7 +314,7 @@ impl Validator {
         if given < min || given > max {
             self.0.push(Invalid::Silence { min, max, given });
         }
-        let phi = self.range("spec.failover.detection.phi", detection.phi.into(), 1, 16);
+        self.range("spec.failover.detection.phi", detection.phi.into(), 1, 16);
         ValidatedDetection {
             heartbeat_interval: self.millis(
                 "spec.failover.detection.heartbeatIntervalMs",
@@ -321,19 +322,21 @@ impl Validator {
                 20,
                 5_000,
             ),
-            phi: u32::try_from(phi).unwrap_or_default(),
-            silence_min: self.millis(
-                "spec.failover.detection.silenceMinMs",
-                detection.silence_min_ms,
-                100,
-                60_000,
-            ),
-            silence_max: self.millis(
-                "spec.failover.detection.silenceMaxMs",
-                detection.silence_max_ms,
-                200,
-                600_000,
-            ),
+            thresholds: Thresholds {
+                phi: detection.phi.into(),
+                silence_min: self.millis(
+                    "spec.failover.detection.silenceMinMs",
+                    detection.silence_min_ms,
+                    100,
+                    60_000,
+                ),
+                silence_max: self.millis(
+                    "spec.failover.detection.silenceMaxMs",
+                    detection.silence_max_ms,
+                    200,
+                    600_000,
+                ),
+            },
             stuck_writes: self.millis(
                 "spec.failover.detection.stuckWritesMs",
                 detection.stuck_writes_ms,

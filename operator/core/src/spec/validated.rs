@@ -7,6 +7,7 @@ use std::time::Duration;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::profile::Profile;
 use standby_api::{Durability, FailoverMode, Interface, Metadata, NetworkPolicyOptions, Resources};
+use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::backup::Backups;
@@ -252,16 +253,12 @@ impl ValidatedCluster {
 }
 
 /// The failure detection thresholds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ValidatedDetection {
     /// The interval between heartbeats.
     pub heartbeat_interval: Micros,
-    /// The phi value at which a silent node counts as failed.
-    pub phi: u32,
-    /// A shorter silence never counts as a failure.
-    pub silence_min: Micros,
-    /// A longer silence always counts as a failure.
-    pub silence_max: Micros,
+    /// When a silent node counts as failed.
+    pub thresholds: Thresholds,
     /// A disk counts as failed once writes have been stalled for this long.
     pub stuck_writes: Micros,
 }
