@@ -238,22 +238,3 @@ pub struct ArchivedBase {
     /// When it was last verified.
     pub verified: Option<Timestamp>,
 }
-
-impl ArchiveReport {
-    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
-    #[must_use]
-    pub fn differs_significantly(&self, previous: &Self) -> bool {
-        fn summary(report: &ArchiveReport) -> impl PartialEq {
-            let catalog = report.catalog.as_ref();
-            (
-                catalog.map(|catalog| (&catalog.bases, catalog.base_covers, catalog.ranges.len())),
-                report.running_base_bytes.is_some(),
-                report.failure.as_ref().map(|(reason, _)| reason),
-                report.gap,
-                report.damage.is_some(),
-                &report.unrelated,
-            )
-        }
-        summary(self) != summary(previous)
-    }
-}

@@ -58,15 +58,3 @@ pub struct MirrorAnswer {
     /// What was done, or why it failed.
     pub message: String,
 }
-
-impl MirrorReport {
-    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
-    #[must_use]
-    pub fn differs_significantly(&self, previous: &Self) -> bool {
-        fn summary(report: &MirrorReport) -> impl PartialEq {
-            let failure = report.failure.as_ref().map(|(reason, _)| reason);
-            (report.status.phase, failure, &report.answer)
-        }
-        summary(self) != summary(previous)
-    }
-}

@@ -15,7 +15,11 @@ impl TaskReport for MirrorReport {
     }
 
     fn is_news(&self, previous: &Self) -> bool {
-        self.differs_significantly(previous)
+        fn summary(report: &MirrorReport) -> impl PartialEq {
+            let failure = report.failure.as_ref().map(|(reason, _)| reason);
+            (report.status.phase, failure, &report.answer)
+        }
+        summary(self) != summary(previous)
     }
 }
 
