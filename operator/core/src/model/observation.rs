@@ -131,7 +131,8 @@ impl NodeFacts {
     }
 
     /// Whether the pod's host, or the host that the volume is bound to, is down.
-    pub(crate) fn is_host_down(&self) -> bool {
+    #[must_use]
+    pub fn is_host_down(&self) -> bool {
         let pvc = self.pvc.as_ref();
         self.host.is_down() || pvc.is_some_and(|pvc| pvc.volume_host.is_down())
     }

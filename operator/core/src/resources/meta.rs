@@ -8,6 +8,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use standby_api::backup::COMPONENT_BACKUP;
 use standby_api::names;
 
+use crate::spec::groups::member_of;
 use crate::spec::validate::ValidatedCluster;
 
 /// The label that identifies a release. Cleanup tools delete an ownerless object that has it.
@@ -29,6 +30,12 @@ pub fn serial_of(cluster: &str, pod: &str) -> Option<u32> {
     let number: u32 = serial.parse().ok()?;
     // `db-01` and `db-+1` parse as 1, but name other objects.
     (number > 0 && number.to_string() == serial).then_some(number)
+}
+
+/// Whether `name` is that of a node of `cluster` or of one of its groups.
+#[must_use]
+pub fn is_node_name(cluster: &str, name: &str) -> bool {
+    serial_of(cluster, name).is_some() || member_of(cluster, name).is_some()
 }
 
 /// The labels that select the pods that may take over. They never change.

@@ -10,7 +10,7 @@ use serde_json::json;
 use standby_api::reasons::EventReason;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::Micros;
-use standby_operator_core::model::{Event, HostFacts, NodeFacts, Observation, PlannedAction};
+use standby_operator_core::model::{Event, NodeFacts, Observation, PlannedAction};
 use standby_operator_core::plan::Plan;
 use standby_operator_core::reconciler::background::{ApplySchedule, Digest, Slices};
 use standby_operator_core::reconciler::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_INTERVAL_MS};
@@ -350,10 +350,7 @@ impl Actor {
         let is_long = |since| now.since(since) >= Micros::from_millis(SANDBOX_LOOKUP_AFTER_MS);
         let may_move = |facts: &NodeFacts| {
             let pod = facts.pod.as_ref();
-            let volume_host = facts.pvc.as_ref().map_or(facts.host, |pvc| pvc.volume_host);
-            let is_down = |host| matches!(host, HostFacts::NotReady(_) | HostFacts::Gone(_));
-            is_down(facts.host)
-                || is_down(volume_host)
+            facts.is_host_down()
                 || pod.is_some_and(|pod| pod.cordoned || pod.host.is_none())
                 || pod
                     .and_then(|pod| pod.sandbox_pending_since)

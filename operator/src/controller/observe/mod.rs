@@ -22,8 +22,8 @@ use standby_core::{ClusterId, Micros};
 use standby_operator_core::model::{
     Container, HeldByFinalizers, HostFacts, NodeFacts, PodFacts, PvcFacts,
 };
-use standby_operator_core::resources::{meta, pod::CONTAINER};
-use standby_operator_core::spec::groups::member_of;
+use standby_operator_core::resources::meta::{self, is_node_name};
+use standby_operator_core::resources::pod::CONTAINER;
 use standby_operator_core::spec::validate::bytes;
 
 use crate::context::Context;
@@ -143,11 +143,6 @@ pub fn retained_pvcs(context: &Context, key: &Key, uid: &str) -> BTreeMap<String
 
 fn annotation(pvc: &PersistentVolumeClaim, key: &str) -> Option<String> {
     pvc.annotations().get(key).cloned()
-}
-
-/// Whether `name` is that of a node of `cluster` or of one of its groups.
-fn is_node_name(cluster: &str, name: &str) -> bool {
-    meta::serial_of(cluster, name).is_some() || member_of(cluster, name).is_some()
 }
 
 fn is_candidate_pvc(cluster: &str, pvc: &PersistentVolumeClaim) -> bool {

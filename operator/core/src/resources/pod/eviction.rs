@@ -8,8 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, Taint, Toleration};
 use standby_api::Durability;
 
 use super::tolerates;
-use crate::resources::meta::serial_of;
-use crate::spec::groups::member_of;
+use crate::resources::meta::is_node_name;
 use crate::spec::validate::ValidatedCluster;
 
 /// The annotation that cluster-autoscaler reads.
@@ -54,7 +53,7 @@ fn is_annotated(cluster: &ValidatedCluster, key: &str) -> bool {
 /// The update for the pod `name`, whose annotation has the value `current`. Only nodes get one.
 #[must_use]
 pub fn update(cluster: &ValidatedCluster, name: &str, current: Option<&str>) -> Option<Update> {
-    if !is_node(cluster, name) || is_annotated(cluster, ANNOTATION_SAFE_TO_EVICT) {
+    if !is_node_name(&cluster.name, name) || is_annotated(cluster, ANNOTATION_SAFE_TO_EVICT) {
         return None;
     }
     match (current, serves_without(cluster, name)) {
@@ -71,7 +70,7 @@ pub fn lacks_protection(
     name: &str,
     annotations: &BTreeMap<String, String>,
 ) -> bool {
-    is_node(cluster, name)
+    is_node_name(&cluster.name, name)
         && !annotations.contains_key(ANNOTATION_DO_NOT_DISRUPT)
         && !is_annotated(cluster, ANNOTATION_DO_NOT_DISRUPT)
 }
@@ -90,10 +89,6 @@ pub fn protected_first(cluster: &ValidatedCluster, variants: Vec<Pod>) -> Vec<Po
     }
     all.extend(variants);
     all
-}
-
-fn is_node(cluster: &ValidatedCluster, name: &str) -> bool {
-    serial_of(&cluster.name, name).is_some() || member_of(&cluster.name, name).is_some()
 }
 
 /// Whether the other nodes can do the work of the node `name`.
