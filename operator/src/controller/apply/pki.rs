@@ -364,11 +364,8 @@ async fn leaf(
 ) -> Result<(Secret, bool), StepError> {
     let renewal = |stored: &Secret, now| authority.renewal(stored, subject, now);
     let issue = |now| {
-        Ok(secret::leaf(
-            cluster,
-            name.to_owned(),
-            &authority.issue(subject, now)?,
-        ))
+        let issued = authority.issue(subject, now)?;
+        Ok(secret::leaf(cluster, name.to_owned(), &issued))
     };
     ensure_secret(context, cluster, name, renewal, issue).await
 }

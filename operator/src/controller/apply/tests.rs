@@ -487,15 +487,11 @@ async fn serve_certificates(server: &mut Server, pod: &str) {
     secret::add_site_secrets(&mut node, &ca);
     for stored in [
         secret::authority(&cluster(), &ca),
-        secret::leaf(
-            &cluster(),
-            secret::client_name(&cluster().name),
-            &issue(&Subject::Client),
-        ),
+        secret::leaf(&cluster(), "db-client-tls".into(), &issue(&Subject::Client)),
         node,
         secret::leaf(
             &cluster(),
-            secret::operator_name(&cluster().name),
+            "db-operator-tls".into(),
             &issue(&Subject::Operator),
         ),
     ] {
@@ -619,14 +615,10 @@ async fn ca_rotation_step_uses_compare_and_swap() {
     let asked = stored.metadata.annotations.get_or_insert_default();
     asked.insert("standby.dev/rotate-ca".into(), "true".into());
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
-    let client = secret::leaf(
-        &cluster(),
-        secret::client_name(&cluster().name),
-        &issue(&Subject::Client),
-    );
+    let client = secret::leaf(&cluster(), "db-client-tls".into(), &issue(&Subject::Client));
     let operator = secret::leaf(
         &cluster(),
-        secret::operator_name(&cluster().name),
+        "db-operator-tls".into(),
         &issue(&Subject::Operator),
     );
     let run = tokio::spawn(async move {

@@ -60,12 +60,12 @@ async fn certificates_of_a_paused_cluster_are_renewed_before_they_expire() {
     let stored = json!(secret::authority(&cluster(), &ca));
     let client = json!(secret::leaf(
         &cluster(),
-        secret::client_name(&cluster().name),
+        "db-client-tls".into(),
         &issue(&Subject::Client, long_ago)
     ));
     let operator = json!(secret::leaf(
         &cluster(),
-        secret::operator_name(&cluster().name),
+        "db-operator-tls".into(),
         &issue(&Subject::Operator, now)
     ));
     let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
@@ -92,13 +92,13 @@ async fn secret_of_an_earlier_cluster_is_not_overwritten() {
     let issue = |subject: &Subject<'_>| ca.issue(subject, now).expect("certificate is issued");
     let client = json!(secret::leaf(
         &cluster(),
-        secret::client_name(&cluster().name),
+        "db-client-tls".into(),
         &issue(&Subject::Client)
     ));
     let node = json!(secret::node(&earlier(), "db-1", &issue(&subject)));
     let operator = json!(secret::leaf(
         &cluster(),
-        secret::operator_name(&cluster().name),
+        "db-operator-tls".into(),
         &issue(&Subject::Operator)
     ));
     let stored = json!(secret::authority(&cluster(), &ca));
@@ -122,11 +122,7 @@ async fn identity_of_an_earlier_cluster_is_ignored() {
         .issue(&Subject::Operator, now)
         .expect("certificate is issued");
     let stored = |cluster: &ValidatedCluster| {
-        json!(secret::leaf(
-            cluster,
-            secret::operator_name(&cluster.name),
-            &issued
-        ))
+        json!(secret::leaf(cluster, "db-operator-tls".into(), &issued))
     };
     for (stored, taken) in [(stored(&earlier()), false), (stored(&cluster()), true)] {
         let (context, mut server) = context();
@@ -152,16 +148,12 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     let before_feed = [
         secret::authority(&home, &ca),
         secret::named_authority(&home, "db-feed-ca".into(), &feed),
-        secret::leaf(
-            &home,
-            secret::client_name(&home.name),
-            &issue(&Subject::Client),
-        ),
+        secret::leaf(&home, "db-client-tls".into(), &issue(&Subject::Client)),
         secret::node(&home, "db-1", &issue(&subject)),
     ];
     let operator = json!(secret::leaf(
         &home,
-        secret::operator_name(&home.name),
+        "db-operator-tls".into(),
         &issue(&Subject::Operator)
     ));
     let run =
