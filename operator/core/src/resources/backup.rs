@@ -345,11 +345,7 @@ fn first_node(cluster: &ValidatedCluster) -> String {
 
 /// The pod of the first node, built from the last healthy spec.
 fn healthy_node(cluster: &ValidatedCluster) -> Pod {
-    pod::pod(
-        cluster.at(Revision::LastHealthy),
-        &first_node(cluster),
-        None,
-    )
+    pod::pod(cluster.at(Revision::LastHealthy), &first_node(cluster))
 }
 
 fn labels(cluster: &ValidatedCluster) -> BTreeMap<String, String> {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::{
     LocalObjectReference, Pod, PodSecurityContext, PodSpec, SeccompProfile,
 };
-use standby_api::{NodeRole, names};
+use standby_api::names;
 
 use self::container::container;
 pub(super) use self::container::{PORT_NAME_PROBE, tcp_port, variable};
@@ -35,18 +35,14 @@ pub(super) const MESH_LABELS: [(&str, &str); 2] = [
 ];
 pub(super) const MESH_ANNOTATIONS: [(&str, &str); 1] = [("linkerd.io/inject", "disabled")];
 
-/// Builds a node's pod. `role` is its role in the recorded view, if there is one, and only sets a
-/// label. The `standby.dev/built-from` annotation holds the hash of the spec.
+/// Builds a node's pod. The `standby.dev/built-from` annotation holds the hash of the spec.
 #[must_use]
-pub fn pod(cluster: &ValidatedCluster, name: &str, role: Option<NodeRole>) -> Pod {
+pub fn pod(cluster: &ValidatedCluster, name: &str) -> Pod {
     let cluster = cluster.for_node(name);
     let given = &cluster.pod.metadata;
     let mut labels = without_mesh(&given.labels, &given.annotations, &MESH_LABELS);
     labels.extend(given.labels.clone());
     labels.extend(meta::instance_labels(cluster, name));
-    if let Some(role) = role {
-        labels.insert(names::LABEL_ROLE.to_owned(), role.as_str().to_owned());
-    }
     let mut annotations = without_mesh(&given.labels, &given.annotations, &MESH_ANNOTATIONS);
     annotations.extend(given.annotations.clone());
     annotations.insert(names::ANNOTATION_BUILT_FROM.to_owned(), built_from(cluster));

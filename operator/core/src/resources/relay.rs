@@ -197,7 +197,7 @@ fn pod_metadata(cluster: &ValidatedCluster, relay: &Relay) -> ObjectMeta {
 /// Takes the image and the restrictions from a node's pod. The relay runs on every host, because a
 /// client may.
 fn pod_spec(cluster: &ValidatedCluster, relay: &Relay) -> PodSpec {
-    let node = pod::pod(cluster, &meta::pod_name(&cluster.name, 1), None);
+    let node = pod::pod(cluster, &meta::pod_name(&cluster.name, 1));
     let node = node.spec.unwrap_or_default();
     let mut containers = node.containers.into_iter();
     let of_node = containers.find(|container| container.name == pod::CONTAINER);

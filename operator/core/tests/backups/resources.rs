@@ -114,10 +114,7 @@ fn nodes_do_not_change_but_their_policy_opens_the_feed() {
     let plain = validated(json!({}));
     let bootstrap = json!({"restore": {"store": store()}});
     let backed_up = validated(json!({"backup": {"store": store()}, "bootstrap": bootstrap}));
-    assert_eq!(
-        pod::pod(&backed_up, "db-1", None),
-        pod::pod(&plain, "db-1", None)
-    );
+    assert_eq!(pod::pod(&backed_up, "db-1"), pod::pod(&plain, "db-1"));
     let opens_feed = |cluster: &ValidatedCluster| {
         let policy = json!(network_policy::network_policy(cluster));
         policy.to_string().contains("2383")

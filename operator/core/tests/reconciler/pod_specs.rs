@@ -48,7 +48,7 @@ fn upgrade_state(status: StandbyClusterStatus) -> String {
 
 fn recreated_pod(driver: &Driver) -> Pod {
     let cluster = driver.operator.reconciler.spec().cluster().expect("a spec");
-    pod(cluster.at(Revision::LastHealthy), "db-2", None)
+    pod(cluster.at(Revision::LastHealthy), "db-2")
 }
 
 /// Specs with the hashes of their pods, those of the groups last, and with `status.rollout.lastHealthy`.
@@ -122,7 +122,7 @@ fn a_new_leader_builds_the_last_healthy_pod_from_the_status() {
         let mut new = resource("c0ffee", &wrong);
         new.status = serde_json::from_value(json!(status)).expect("a status");
         let (driver, _) = first_pass(&new, &built_from(&healthy), "node:1");
-        assert_eq!(recreated_pod(&driver), pod(&healthy, "db-2", None));
+        assert_eq!(recreated_pod(&driver), pod(&healthy, "db-2"));
     }
 }
 

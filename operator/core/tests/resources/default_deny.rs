@@ -50,8 +50,8 @@ impl Network {
         let restore = backup::restore(cluster, bootstrap, "pvc").expect("a source");
         let verify = backup::verification(cluster, archive, Timestamp::UNIX_EPOCH, 0);
         let relay = json!(relay::daemon_set(cluster))["spec"]["template"].take();
-        let nodes = ["db-1", "db-near-1", "db-eu-1"]
-            .map(|name| (name, json!(pod::pod(cluster, name, None))));
+        let nodes =
+            ["db-1", "db-near-1", "db-eu-1"].map(|name| (name, json!(pod::pod(cluster, name))));
         let pods = nodes.into_iter().chain([
             (
                 "archiver",

@@ -46,7 +46,7 @@ fn objects_of_a_group_match_their_snapshot() {
     };
     let objects = group_objects(&cluster.groups[0], &[Family::V4], &[target], Some(2));
     let documents = [
-        yaml(&pod::pod(&cluster, "db-eu-1", None)),
+        yaml(&pod::pod(&cluster, "db-eu-1")),
         yaml(&pvc::volume_claim(&cluster, "db-eu-1", 0)),
         yaml(&objects.service),
         yaml(&objects.slices[0]),
@@ -61,16 +61,13 @@ fn objects_of_a_group_match_their_snapshot() {
 fn adding_or_scaling_a_group_changes_no_other_pod() {
     let before = valid(&with_groups(&json!([])));
     let after = valid(&two_groups());
-    assert_eq!(
-        pod::pod(&before, "db-1", None),
-        pod::pod(&after, "db-1", None)
-    );
+    assert_eq!(pod::pod(&before, "db-1"), pod::pod(&after, "db-1"));
     let mut scaled = two_groups();
     scaled["replicaGroups"][0]["instances"] = json!(5);
     scaled["placement"] = json!({});
     assert_eq!(
-        pod::pod(&after, "db-eu-1", None),
-        pod::pod(&valid(&scaled), "db-eu-1", None)
+        pod::pod(&after, "db-eu-1"),
+        pod::pod(&valid(&scaled), "db-eu-1")
     );
 }
 
@@ -79,7 +76,7 @@ fn candidate_group_shares_the_selectors_of_the_cluster() {
     let cluster = valid(&two_groups());
     let facts = cluster_facts(&cluster, &resource("db", &two_groups()));
     assert_eq!(facts.wanted, ["db-1", "db-2", "db-3", "db-near-1"]);
-    let pod = pod::pod(&cluster, "db-near-1", None);
+    let pod = pod::pod(&cluster, "db-near-1");
     assert!(!yaml(&pod).contains("--never-promote"));
     let labels = pod.metadata.labels.expect("labels");
     assert_eq!(labels[names::LABEL_GROUP], "near");
@@ -95,7 +92,7 @@ fn candidate_group_shares_the_selectors_of_the_cluster() {
 #[test]
 fn node_of_a_removed_group_is_not_forced_onto_the_hosts_of_the_cluster() {
     let cluster = valid(&with_groups(&json!([])));
-    let spec = pod::pod(&cluster, "db-near-1", None).spec.expect("a spec");
+    let spec = pod::pod(&cluster, "db-near-1").spec.expect("a spec");
     assert_eq!(spec.node_selector, None);
 }
 
@@ -104,8 +101,8 @@ fn zeo_group_has_its_own_recovery_and_the_read_only_port() {
     let mut spec = with_groups(&json!([{ "name": "eu", "recovery": "Fast" }]));
     spec["interface"] = json!("Zeo");
     let cluster = valid(&spec);
-    assert!(yaml(&pod::pod(&cluster, "db-eu-1", None)).contains("--zeo-recovery=fast"));
-    assert!(yaml(&pod::pod(&cluster, "db-1", None)).contains("--zeo-recovery=full"));
+    assert!(yaml(&pod::pod(&cluster, "db-eu-1")).contains("--zeo-recovery=fast"));
+    assert!(yaml(&pod::pod(&cluster, "db-1")).contains("--zeo-recovery=full"));
     let objects = group_objects(&cluster.groups[0], &[Family::V4], &[], None);
     let port = objects.slices[0].ports.as_ref().expect("ports")[0].port;
     assert_eq!(port, cluster.profile().read_only_port.map(i32::from));

@@ -56,7 +56,7 @@ fn pod_metadata_wins_but_a_label_set_by_hand_on_a_pvc_does_not() {
         "podMetadata": {"labels": {PART_OF: "pods"}},
         "inheritedMetadata": {"labels": {PART_OF: "all", "team": "shop"}},
     }));
-    let built = pod::pod(&cluster, "db-1", None).metadata;
+    let built = pod::pod(&cluster, "db-1").metadata;
     let taken_over = patched(&cluster, &built, Existing::Replace);
     assert_eq!(json!(taken_over)["labels"][PART_OF], "all");
     let stored = patched(&cluster, &built, Existing::Keep);

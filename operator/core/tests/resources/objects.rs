@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use k8s_openapi::api::core::v1::Pod;
 use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::Digest as _;
@@ -59,7 +58,7 @@ pub(super) fn valid_with(more: &Value) -> ValidatedCluster {
 
 /// The pod `name` of a cluster with the fields of `more`.
 pub(super) fn pod_with(more: &Value, name: &str) -> Value {
-    json!(pod::pod(&valid_with(more), name, None))
+    json!(pod::pod(&valid_with(more), name))
 }
 
 #[track_caller]
@@ -142,7 +141,7 @@ fn addresses(slice: &k8s_openapi::api::discovery::v1::EndpointSlice) -> Vec<&str
 #[test]
 fn objects_of_a_minimal_cluster() {
     let cluster = minimal();
-    assert_yaml("pod", &pod::pod(&cluster, "db-1", Some(NodeRole::Primary)));
+    assert_yaml("pod", &pod::pod(&cluster, "db-1"));
     assert_yaml("pvc", &pvc::volume_claim(&cluster, "db-1", 0));
     assert_yaml("service_rw", &service::service(&cluster, Access::ReadWrite));
     assert_yaml("pdb", &pdb::pod_disruption_budget(&cluster, 2));
@@ -164,7 +163,7 @@ fn objects_of_a_minimal_cluster() {
 #[test]
 fn objects_of_a_cluster_with_every_field_set() {
     let cluster = full();
-    assert_yaml("full_pod", &pod::pod(&cluster, "db-2", None));
+    assert_yaml("full_pod", &pod::pod(&cluster, "db-2"));
     assert_yaml("full_pvc", &pvc::volume_claim(&cluster, "db-2", 0));
     assert_yaml(
         "full_network_policy",
@@ -237,23 +236,9 @@ fn slice_does_not_depend_on_target_order() {
     );
 }
 
-#[test]
-fn role_changes_only_the_label() {
-    let cluster = minimal();
-    let one = pod::pod(&cluster, "db-1", Some(NodeRole::Primary));
-    let other = pod::pod(&cluster, "db-1", Some(NodeRole::Replica));
-    assert_eq!(one.spec, other.spec);
-    assert_eq!(one.metadata.annotations, other.metadata.annotations);
-    let role = |pod: &Pod| pod.metadata.labels.clone().expect("labels")["standby.dev/role"].clone();
-    assert_eq!(
-        (role(&one), role(&other)),
-        ("primary".into(), "replica".into())
-    );
-}
-
 /// The spec hash in the pod's annotation.
 pub(super) fn built_from(cluster: &ValidatedCluster) -> String {
-    let annotations = pod::pod(cluster, "db-1", None).metadata.annotations;
+    let annotations = pod::pod(cluster, "db-1").metadata.annotations;
     annotations.expect("annotations")["standby.dev/built-from"].clone()
 }
 
@@ -344,7 +329,7 @@ fn a_stored_leased_keeps_its_pod_hash_and_both_settings_get_a_flag() {
         (Reads::Leased, "--reads=leased"),
         (Reads::Confirmed, "--reads=confirmed"),
     ] {
-        let pod = json!(pod::pod(&with(reads), "db-1", None));
+        let pod = json!(pod::pod(&with(reads), "db-1"));
         let arguments = pod["spec"]["containers"][0]["args"].as_array();
         assert!(arguments.expect("arguments").contains(&json!(flag)));
     }
@@ -365,7 +350,7 @@ fn equivalent_quantities_give_the_same_pod_hash() {
 /// be replaced, and update the hash here in either case.
 #[test]
 fn pod_spec_is_pinned_to_the_layout_version() {
-    let spec = pod::pod(&minimal(), "db-1", None).spec;
+    let spec = pod::pod(&minimal(), "db-1").spec;
     let text = serde_json::to_vec(&spec).expect("json");
     let hash = sha2::Sha256::digest(text);
     let start = [0xf9, 0xa2, 0x39, 0xd3, 0x40, 0x88, 0x37, 0x87];

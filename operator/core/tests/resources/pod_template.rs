@@ -169,10 +169,7 @@ fn mistakes_are_refused_with_their_path() {
 fn an_invalid_overlay_never_reaches_a_recreated_pod() {
     let invalid = spec_with(&template(&node(json!({ "args": ["--standalone"] }))));
     let salvaged = validate_for_failover(&resource("db", &invalid), &settings(), None, 3).unwrap();
-    assert_eq!(
-        json!(pod(&salvaged, "db-1", None)),
-        pod_with(&json!({}), "db-1")
-    );
+    assert_eq!(json!(pod(&salvaged, "db-1")), pod_with(&json!({}), "db-1"));
 }
 
 #[test]

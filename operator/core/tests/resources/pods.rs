@@ -20,7 +20,7 @@ fn default_requests_apply_to_empty_resources_and_restart_no_pod() {
     let resources = |more: Value, name: &str| {
         let cluster = validate(&resource("db", &spec_with(&more)), &settings, None).unwrap();
         assert_eq!(built_from(&cluster), built_from(&valid_with(&more)));
-        json!(pod(&cluster, name, None))["spec"]["containers"][0]["resources"].clone()
+        json!(pod(&cluster, name))["spec"]["containers"][0]["resources"].clone()
     };
     let default = json!({ "requests": { "cpu": "100m" } });
     assert_eq!(resources(json!({ "resources": {} }), "db-1"), default);
@@ -41,7 +41,7 @@ fn the_default_image_selects_its_architecture_and_restarts_no_pod() {
         let cluster = validate(&resource("db", &spec_with(&more)), &settings, None).unwrap();
         assert_eq!(built_from(&cluster), built_from(&valid_with(&more)));
         let relay = json!(relay::daemon_set(&cluster))["spec"]["template"].clone();
-        let pods = [json!(pod(&cluster, "db-1", None)), relay];
+        let pods = [json!(pod(&cluster, "db-1")), relay];
         json!(pods.map(|pod| pod["spec"]["nodeSelector"]["kubernetes.io/arch"].clone()))
     };
     assert_eq!(selected(json!({})), json!(["arm64", "arm64"]));
@@ -121,7 +121,7 @@ fn a_pinned_pod_must_satisfy_both_the_user_and_its_volume() {
         "spread": { "hosts": "Exclusive" },
         "affinity": { "nodeAffinity": { REQUIRED: own } },
     } }));
-    let mut pinned = pod(&cluster, "db-1", None);
+    let mut pinned = pod(&cluster, "db-1");
     let volume = serde_json::from_value(terms(vec![vec![has("zone")]])).unwrap();
     pin_to_volume(&mut pinned, "pv-1", Some(volume));
     let affinity = &json!(pinned)["spec"]["affinity"];
@@ -133,7 +133,7 @@ fn a_pinned_pod_must_satisfy_both_the_user_and_its_volume() {
     assert!(affinity["podAntiAffinity"].is_object());
     // The volume of a removed group's node is not where the cluster's own pods run.
     assert_eq!(
-        json!(pod(&cluster, "db-gone-1", None))["spec"].get("affinity"),
+        json!(pod(&cluster, "db-gone-1"))["spec"].get("affinity"),
         None
     );
 }
@@ -209,6 +209,6 @@ fn a_memory_limit_in_thousandths_of_a_byte_is_refused_by_name() {
 
     let invalid = resource("db", &spec_with(&json!({ "resources": resources })));
     let salvaged = validate_for_failover(&invalid, &settings(), None, 3).unwrap();
-    let recreated = json!(pod(&salvaged, "db-1", None));
+    let recreated = json!(pod(&salvaged, "db-1"));
     assert!(recreated["spec"]["containers"][0]["resources"]["limits"]["memory"].is_null());
 }

@@ -108,7 +108,7 @@ fn a_service_delay_reaches_nodes_and_relays_and_restarts_no_node() {
     assert_eq!(built_from(&delayed), built_from(&plain));
     let variables = json!([{ "name": "STANDBY_SERVICE_DELAY_MS", "value": "10000" }]);
     assert_eq!(
-        json!(pod(&delayed, "db-1", None))["spec"]["containers"][0]["env"],
+        json!(pod(&delayed, "db-1"))["spec"]["containers"][0]["env"],
         variables
     );
     let relay = &template(&delayed)["spec"]["containers"][0];

@@ -16,7 +16,7 @@ fn spec(zeo: &Value) -> Value {
 }
 
 fn zeo_flags(cluster: &ValidatedCluster) -> Vec<String> {
-    let mut pod = pod::pod(cluster, "db-1", None).spec.expect("a spec");
+    let mut pod = pod::pod(cluster, "db-1").spec.expect("a spec");
     let mut flags = pod.containers.remove(0).args.expect("arguments");
     flags.retain(|flag| flag.starts_with("--zeo-"));
     flags
@@ -30,7 +30,7 @@ fn objects_of_a_zeo_cluster() {
         "resources": { "limits": { "memory": "1Gi" } },
         "networkPolicy": { "clientsFrom": [{ "podLabels": { "app": "plone" } }] },
     }));
-    assert_yaml("zeo_pod", &pod::pod(&cluster, "db-1", None));
+    assert_yaml("zeo_pod", &pod::pod(&cluster, "db-1"));
     assert_yaml(
         "zeo_network_policy",
         &network_policy::network_policy(&cluster),

@@ -330,7 +330,7 @@ impl Sim {
 
     fn build_pod(&self, node: &str, revision: Revision) -> Pod {
         let cluster = self.spec().for_node(node).at(revision);
-        let spec = pod(cluster, node, None).spec.expect("a pod spec");
+        let spec = pod(cluster, node).spec.expect("a pod spec");
         Pod {
             image: cluster.pod.image.clone(),
             memory_limit: capacity::memory_limit(&spec),
@@ -350,7 +350,7 @@ impl Sim {
         if let Some(why) = self.missing_user_object(self.spec().for_node(node).at(revision)) {
             return Err(format!("pod {node} is kept: {why}"));
         }
-        let new = pod(self.spec().for_node(node).at(revision), node, None);
+        let new = pod(self.spec().for_node(node).at(revision), node);
         let new = new.spec.expect("a pod spec");
         match self.admit_pod(node, revision) {
             Err(why)

@@ -36,16 +36,13 @@ fn a_feed_has_a_service_and_a_policy_and_restarts_no_pod() {
     assert_snapshot("sites", "feed_objects", &format!("{objects:#}"));
     let plain = validated("feed", Value::Null).expect("a valid spec");
     assert_eq!(feed::service(&plain), None);
-    assert_eq!(
-        pod::pod(&home, "db-1", None),
-        pod::pod(&plain, "db-1", None)
-    );
+    assert_eq!(pod::pod(&home, "db-1"), pod::pod(&plain, "db-1"));
 }
 
 #[test]
 fn a_replica_shares_the_cluster_id_and_starts_without_its_secret() {
     let cluster = validated("replicaOf", replica_of("b")).expect("a valid spec");
-    let pod = json!(pod::pod(&cluster, "db-1", None).spec);
+    let pod = json!(pod::pod(&cluster, "db-1").spec);
     let args = pod["containers"][0]["args"].as_array().expect("arguments");
     for flag in ["--cluster-id=c0ffee", "--site-dir=/etc/standby/site"] {
         assert!(args.contains(&json!(flag)), "{flag}");

@@ -174,7 +174,7 @@ fn variants(
     affinity: Option<&NodeSelector>,
 ) -> Vec<Pod> {
     let build = |affinity: Option<NodeSelector>| {
-        let mut pod = pod(cluster, node, None);
+        let mut pod = pod(cluster, node);
         if let Some(volume) = volume {
             pin_to_volume(&mut pod, volume, affinity);
         }
