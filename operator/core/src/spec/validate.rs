@@ -14,6 +14,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::{
     Deletion, Durability, Promotion, StandbyCluster, StandbyClusterSpec, Storage, names,
 };
+use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::certificates::{self, Certificates};
@@ -240,7 +241,8 @@ impl Validator {
 
     fn present(&mut self, field: &'static str, value: Option<String>) -> String {
         value.unwrap_or_else(|| {
-            self.0.push(Invalid::Missing { field });
+            let problem = "is missing: the resource did not come from an API server";
+            self.0.push(Invalid::field(field, problem));
             String::new()
         })
     }
@@ -267,15 +269,9 @@ impl Validator {
     }
 
     fn size(&mut self, size: &Quantity) -> u64 {
-        match quantity::whole(size) {
-            Some(bytes) if bytes >= STORAGE_BYTES_MIN => bytes,
-            _ => {
-                self.0.push(Invalid::Size {
-                    given: size.0.clone(),
-                });
-                0
-            }
-        }
+        let bytes = quantity::whole(size).filter(|bytes| *bytes >= STORAGE_BYTES_MIN);
+        let expected = "a quantity of at least 1Gi, such as 10Gi";
+        or_error(bytes, "spec.storage.size", expected, &size.0, &mut self.0).unwrap_or(0)
     }
 
     fn storage(&mut self, storage: &Storage, size_bytes: u64) -> ValidatedStorage {
@@ -318,7 +314,7 @@ impl Validator {
         if given < min || given > max {
             self.0.push(Invalid::Silence { min, max, given });
         }
-        let phi = self.range("spec.failover.detection.phi", detection.phi.into(), 1, 16);
+        self.range("spec.failover.detection.phi", detection.phi.into(), 1, 16);
         ValidatedDetection {
             heartbeat_interval: self.millis(
                 "spec.failover.detection.heartbeatIntervalMs",
@@ -326,19 +322,21 @@ impl Validator {
                 20,
                 5_000,
             ),
-            phi: u32::try_from(phi).unwrap_or_default(),
-            silence_min: self.millis(
-                "spec.failover.detection.silenceMinMs",
-                detection.silence_min_ms,
-                100,
-                60_000,
-            ),
-            silence_max: self.millis(
-                "spec.failover.detection.silenceMaxMs",
-                detection.silence_max_ms,
-                200,
-                600_000,
-            ),
+            thresholds: Thresholds {
+                phi: detection.phi.into(),
+                silence_min: self.millis(
+                    "spec.failover.detection.silenceMinMs",
+                    detection.silence_min_ms,
+                    100,
+                    60_000,
+                ),
+                silence_max: self.millis(
+                    "spec.failover.detection.silenceMaxMs",
+                    detection.silence_max_ms,
+                    200,
+                    600_000,
+                ),
+            },
             stuck_writes: self.millis(
                 "spec.failover.detection.stuckWritesMs",
                 detection.stuck_writes_ms,
