@@ -9,12 +9,11 @@ use standby_core::{ClusterId, VolumeId};
 
 use super::checksummed::Dir;
 use super::error::VolumeError;
-use super::files::{IDENTITY_FILE, LOCK_FILE, STATE_FILE};
+use super::files::{self, LOCK_FILE, STATE_FILE};
 use super::identity::{self, DEFAULT_INTERFACE, Identity};
 use super::slots::{self, Slots};
 use super::state::{LEVEL_MIN, State, StoredView};
 use crate::disk::{DirectoryDisk, Disk, create_directory};
-use crate::engine::FjallEngine;
 
 /// A data directory, locked by this process until the value is dropped.
 pub struct Volume {
@@ -41,15 +40,13 @@ impl Volume {
     /// Whether the volume that was opened at `path` is known to have been removed.
     #[must_use]
     pub fn is_removed(path: &Path) -> bool {
-        matches!(path.join(IDENTITY_FILE).try_exists(), Ok(false))
+        files::is_volume_removed(path)
     }
 
-    /// Whether `path` has the files by which a salvage recognizes a volume, which may be damaged.
+    /// Whether `path` holds a volume, which may be damaged.
     #[must_use]
     pub fn exists(path: &Path) -> bool {
-        let has = |name| path.join(name).exists();
-        let has_state = FjallEngine::exists(&path.join("engine")) || has("engine/records");
-        has(IDENTITY_FILE) || has(STATE_FILE) || (has("log") && has("engine")) || has_state
+        files::is_volume(path)
     }
 
     /// Like [`Volume::open_for`], for etcd.

@@ -14,9 +14,8 @@ use std::ops::RangeInclusive;
 use serde::{Deserialize, Serialize};
 
 use super::checksummed::{self, Dir, Record};
-use super::directory::Volume;
 use super::error::VolumeError;
-use super::files::STATE_FILE;
+use super::files::{STATE_FILE, is_volume_removed};
 use crate::disk::DiskFile;
 use crate::limits::SLOT_BYTES;
 
@@ -178,7 +177,7 @@ fn overwrite(dir: Dir<'_>, slot: u64, text: &[u8]) -> Result<(), VolumeError> {
     let file = match dir.disk.open(STATE_FILE) {
         // `text` is the newest value, so a deleted file can be written again in full. But if the whole
         // volume was wiped, it must stay empty.
-        Err(error) if error.kind() == io::ErrorKind::NotFound && !Volume::is_removed(dir.path) => {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !is_volume_removed(dir.path) => {
             tracing::warn!(
                 name = STATE_FILE,
                 "a file of the volume was deleted; writing it again"
