@@ -22,7 +22,7 @@ use standby_interface::budget::{
 use standby_interface::{Limit, Stream};
 use standby_zeo_protocol::{Encoding, Oid, Tid};
 use standby_zeo_store::{Committed, Reader};
-use tokio::io::{AsyncWrite as _, AsyncWriteExt as _};
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use standby_etcd::limits::WATCH_HISTORY_BYTES;
 use standby_etcd::pb::etcdserverpb::WatchCreateRequest;
 use standby_etcd::pb::mvccpb::event::EventType;
-use standby_etcd::watch::{History as _, Item, ItemKind, WatchStream};
+use standby_etcd::watch::{Item, ItemKind, WatchStream};
 
 use super::clients::{KEYS, key};
 use super::{Etcd, EtcdEvent};
@@ -153,11 +153,12 @@ impl World<Etcd> {
                 if let Some(item) = served.stream.take() {
                     items.push((served.watcher, served.stream_number, item));
                 } else if let Some(plan) = served.stream.plan() {
-                    let read =
-                        process
-                            .server
-                            .view
-                            .read(plan.from, plan.to, &plan, WATCH_HISTORY_BYTES);
+                    let read = process.server.view.read_history(
+                        plan.from,
+                        plan.to,
+                        &plan,
+                        WATCH_HISTORY_BYTES,
+                    );
                     served.stream.complete_read(&plan, read);
                 } else {
                     break;
