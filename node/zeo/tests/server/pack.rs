@@ -324,6 +324,8 @@ async fn a_new_primary_makes_up_for_a_scheduled_pack() {
     tokio::time::sleep(Duration::from_secs(6)).await;
     node.log.set_role(Role::Primary);
     until(|| node.reader.info().packed == last).await;
+    // The garbage follows the pack's time in an entry of its own.
+    until(|| node.reader.info().objects == 2).await;
     assert_eq!(existing(&mut node.client().await).await, [0, 1]);
 }
 
