@@ -18,6 +18,7 @@ use super::{Reconciler, limits};
 use crate::model::{Aspect, Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
+use crate::resources::view::is_left_over;
 use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Impact, Writer};
 
@@ -128,6 +129,9 @@ impl Reconciler {
     /// Stores the result of a live read as the recorded view.
     fn accept_view(&mut self, result: ViewResult, moment: Moment) -> Result<(), ViewFailure> {
         let object = result.map_err(ViewFailure::Api)?.map(|object| *object);
+        // A predecessor's view would count as proof that this cluster has had one, and prevent its restore.
+        let cluster = self.spec.cluster().expect("a pass starts only with a spec");
+        let object = object.filter(|object| !is_left_over(cluster, object));
         if let Some(object) = &object {
             self.recover_failover(object, moment);
             self.load_slow_moves(object);

@@ -21,6 +21,16 @@ pub fn view(cluster: &ValidatedCluster, view: &View, approval: Option<Consent>) 
     StandbyView { metadata, spec }
 }
 
+/// Whether a deleted cluster of this name has released `object`, which now only awaits garbage
+/// collection. A view of the cluster's own history never counts, whatever its owner.
+pub(crate) fn is_left_over(cluster: &ValidatedCluster, object: &StandbyView) -> bool {
+    let mut owners = object.metadata.owner_references.iter().flatten();
+    let mut finalizers = object.metadata.finalizers.iter().flatten();
+    object.spec.cluster_id != cluster.id.0
+        && owners.any(|owner| owner.controller == Some(true) && owner.uid != cluster.uid)
+        && finalizers.all(|finalizer| finalizer != names::FINALIZER_VIEW)
+}
+
 /// Marks the view as the one that closes the site.
 pub fn set_closure(object: &mut StandbyView, closure: &Closure) {
     let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);

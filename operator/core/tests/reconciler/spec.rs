@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use standby_api::reasons::EventReason;
-use standby_core::Epoch;
-use standby_operator_core::model::{Action, cluster_facts};
+use standby_core::{ClusterId, Epoch};
+use standby_operator_core::model::{Action, Recorded, cluster_facts};
 use standby_operator_core::reconciler::Effect;
+use standby_operator_core::resources::view;
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::tracker::Tracker;
 
@@ -129,4 +130,30 @@ fn resources_without_cpu_cause_one_warning() {
             assert_eq!(driver.count(is_warning), expected, "{spec}");
         }
     }
+}
+
+#[test]
+fn a_deleted_predecessors_view_is_not_taken_for_the_clusters_own() {
+    let predecessor = Driver::new();
+    let cluster = predecessor.operator.reconciler.spec().cluster().unwrap();
+    let kept = view::view(cluster, &healthy_view(), None);
+    let mut released = kept.clone();
+    released.metadata.finalizers = None;
+    let read_by_successor = |object, adopted_id: Option<&ClusterId>| {
+        let mut driver = Driver::without_spec();
+        let successor = resource("decade", &valid_spec());
+        driver.operator.load_spec(&successor, None, adopted_id);
+        driver.world.nodes.clear();
+        driver.start();
+        driver.object_read(object);
+        let recorded = driver.round().observation.recorded.clone();
+        (recorded, driver.update_status().epoch)
+    };
+
+    let left_over = read_by_successor(released.clone(), None);
+    assert_eq!(left_over, (Recorded::Absent, None));
+    // In doubt, the only record of the complete nodes counts.
+    let recorded = Recorded::View(healthy_view());
+    assert_eq!(read_by_successor(kept, None).0, recorded);
+    assert_eq!(read_by_successor(released, Some(&cluster.id)).0, recorded);
 }
