@@ -81,14 +81,15 @@ pub async fn run(env: &TestEnv) -> Result<()> {
 }
 
 async fn target_outside_the_archive(env: &TestEnv) -> Result<()> {
-    let line = format!(
-        "restore early --from db --time 2001-01-01T00:00:00Z --apply --wait --timeout 2m -n {}",
-        env.namespace
-    );
+    let restore = "restore early --from db --time 2001-01-01T00:00:00Z";
+    let line = format!("{restore} --apply -n {}", env.namespace);
     let arguments: Vec<&str> = line.split(' ').collect();
     let output = Plugin::of(&env.cluster)?.run(&arguments).await?;
-    let names_cause = output.stdout.contains("TargetOutOfRange");
+    let names_cause = output.stderr.contains("do not have the time");
     ensure(output.code == 4 && names_cause, || format!("{output:?}"))?;
+    // A manifest that is only printed is not checked, so the restore itself must refuse the time.
+    let manifest = plugin(env, restore).await?;
+    env.cluster.api.apply_text(&manifest).await?;
     let early = existing(env, "early");
     let message = wait_for(&early, CONDITION_RESTORED, Reason::TargetOutOfRange).await?;
     let year = jiff::Timestamp::now().strftime("%Y-").to_string();
