@@ -83,19 +83,7 @@ impl CheckedLoad {
     }
 
     async fn start_with(db: &Database<'_>, forwarding: Target) -> Result<Self> {
-        let (publisher, nodes) = signal::channel(db.targets_of_pods().await?);
-        let own = db.node_lookup();
-        let mut lookup = JoinSet::new();
-        lookup.spawn(async move {
-            let mut tick = interval(LOOKUP_INTERVAL);
-            loop {
-                tick.tick().await;
-                // Keep the previous endpoints if the lookup fails.
-                if let Ok(found) = own.targets_of_pods().await {
-                    publisher.send_replace(found);
-                }
-            }
-        });
+        let (nodes, lookup) = follow_nodes(db).await?;
         Self::start_at(db.target().await?, Some(forwarding), nodes, lookup).await
     }
 
@@ -175,10 +163,9 @@ impl CheckedLoad {
     /// Like [`CheckedLoad::finish`], for a cluster that has been recreated: the final reads go to
     /// the new cluster.
     async fn finish_at(mut self, db: &Database<'_>) -> Result<Record> {
-        self.lookup.shutdown().await;
         self.service = db.target().await?;
-        let (_, nodes) = signal::channel(db.targets_of_pods().await?);
-        self.nodes = nodes;
+        // A cluster is Ready without its replicas, whose pods may still be the deleted cluster's.
+        (self.nodes, self.lookup) = follow_nodes(db).await?;
         // The watched nodes no longer exist.
         self.watchers.clear();
         Box::pin(self.finish()).await
@@ -268,6 +255,24 @@ impl CheckedWorkload for CheckedLoad {
             Ok(check_history(&record, &db.namespace).await?.into())
         })
     }
+}
+
+/// The nodes' endpoints, and the task that keeps them current.
+async fn follow_nodes(db: &Database<'_>) -> Result<(Nodes, JoinSet<()>)> {
+    let (publisher, nodes) = signal::channel(db.targets_of_pods().await?);
+    let own = db.node_lookup();
+    let mut lookup = JoinSet::new();
+    lookup.spawn(async move {
+        let mut tick = interval(LOOKUP_INTERVAL);
+        loop {
+            tick.tick().await;
+            // Keep the previous endpoints if the lookup fails.
+            if let Ok(found) = own.targets_of_pods().await {
+                publisher.send_replace(found);
+            }
+        }
+    });
+    Ok((nodes, lookup))
 }
 
 /// Fetches each node's events up to revision `last`.
