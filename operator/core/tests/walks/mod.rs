@@ -36,6 +36,12 @@ use std::{env, panic, thread};
 use self::walk::Walk;
 
 const DEFAULT_SEEDS: &str = "0..3200";
+/// A plain `cargo test` is unoptimized, so it plays only a sample of those seeds.
+const DEFAULT_STRIDE: usize = if cfg!(feature = "system-tests") {
+    1
+} else {
+    37
+};
 /// Shrinking plays a walk dozens of times.
 const SHRUNK_MAX: usize = 5;
 /// The name of the threads whose panics are reported as failures.
@@ -92,7 +98,11 @@ fn the_default_walks_start_with_every_pair_of_a_fault_and_a_change() {
 }
 
 fn chosen_seeds() -> Vec<u64> {
-    parse_seeds(&env::var("WALK_SEEDS").unwrap_or_else(|_| DEFAULT_SEEDS.to_owned()))
+    if let Ok(seeds) = env::var("WALK_SEEDS") {
+        return parse_seeds(&seeds);
+    }
+    let seeds = parse_seeds(DEFAULT_SEEDS).into_iter();
+    seeds.step_by(DEFAULT_STRIDE).collect()
 }
 
 fn parse_seeds(text: &str) -> Vec<u64> {
