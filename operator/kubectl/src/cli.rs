@@ -116,9 +116,11 @@ pub enum Verb {
     /// Exclude nodes from the primary and synchronous roles and from the read Services.
     Fence(Fence),
     /// Remove the fence from nodes.
-    Unfence(Unfence),
+    #[command(override_usage = "kubectl standby unfence [OPTIONS] [CLUSTER] <NODE...|--all>")]
+    Unfence(NodeSelection),
     /// Recreate pods one at a time, the primary last and after a switchover.
-    Restart(Restart),
+    #[command(override_usage = "kubectl standby restart [OPTIONS] [CLUSTER] <NODE...|--all>")]
+    Restart(NodeSelection),
     /// Stop the operator from changing the cluster. This also disables failover.
     Pause(ClusterOnly),
     /// Resume a paused cluster.
@@ -128,7 +130,8 @@ pub enum Verb {
     /// Start the nodes of a hibernated cluster.
     Wake(ClusterOnly),
     /// Verify every copy of the data now. The operator rebuilds damaged nodes.
-    Scrub(Scrub),
+    #[command(mut_arg("timeout", |timeout| timeout.default_value(limits::WAIT_SCRUB_DEFAULT)))]
+    Scrub(ClusterOnly),
     /// Take a base backup now, or verify the newest one.
     Backup(Backup),
     /// List the base backups, and the times to which a cluster can be restored.
@@ -244,17 +247,6 @@ pub struct ApplyFlags {
 /// Arguments of a modifying verb that takes only a cluster.
 #[derive(Debug, Args)]
 pub struct ClusterOnly {
-    /// The cluster. Optional if the namespace has exactly one.
-    pub cluster: Option<String>,
-    /// Dry-run and wait flags.
-    #[command(flatten)]
-    pub flags: ApplyFlags,
-}
-
-/// Arguments of `scrub`.
-#[derive(Debug, Args)]
-#[command(mut_arg("timeout", |timeout| timeout.default_value(limits::WAIT_SCRUB_DEFAULT)))]
-pub struct Scrub {
     /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
     /// Dry-run and wait flags.
@@ -383,7 +375,7 @@ pub struct Fence {
     pub flags: ApplyFlags,
 }
 
-/// Selects nodes by name, or all nodes of a cluster.
+/// Arguments of a modifying verb that selects nodes by name, or all nodes of a cluster.
 #[derive(Debug, Args)]
 pub struct NodeSelection {
     /// The cluster, and then the pod names of the nodes. The cluster is optional before nodes, or if
@@ -396,27 +388,6 @@ pub struct NodeSelection {
     /// Another way to name the cluster for --all.
     #[arg(long, hide = true, requires = "all", conflicts_with = "nodes")]
     pub cluster: Option<String>,
-}
-
-/// Arguments of `unfence`.
-#[derive(Debug, Args)]
-#[command(override_usage = "kubectl standby unfence [OPTIONS] [CLUSTER] <NODE...|--all>")]
-pub struct Unfence {
-    /// The nodes to act on.
-    #[command(flatten)]
-    pub selection: NodeSelection,
-    /// Dry-run and wait flags.
-    #[command(flatten)]
-    pub flags: ApplyFlags,
-}
-
-/// Arguments of `restart`.
-#[derive(Debug, Args)]
-#[command(override_usage = "kubectl standby restart [OPTIONS] [CLUSTER] <NODE...|--all>")]
-pub struct Restart {
-    /// The nodes to act on.
-    #[command(flatten)]
-    pub selection: NodeSelection,
     /// Dry-run and wait flags.
     #[command(flatten)]
     pub flags: ApplyFlags,

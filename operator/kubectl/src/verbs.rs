@@ -141,11 +141,11 @@ async fn parse_request(client: &ApiClient, verb: Verb) -> Result<Submission> {
             (Some(cluster), request, args.flags)
         }
         Verb::Unfence(args) => {
-            let (cluster, nodes) = resolve_nodes(client, args.selection).await?;
+            let (cluster, nodes) = resolve_nodes(client, &args).await?;
             (cluster, Request::Unfence { nodes }, args.flags)
         }
         Verb::Restart(args) => {
-            let (cluster, nodes) = resolve_nodes(client, args.selection).await?;
+            let (cluster, nodes) = resolve_nodes(client, &args).await?;
             let pods = Vec::new();
             (cluster, Request::Restart { nodes, pods }, args.flags)
         }
@@ -194,16 +194,17 @@ async fn parse_request(client: &ApiClient, verb: Verb) -> Result<Submission> {
 /// Resolves a node selection into a cluster and its nodes (`None` for all).
 async fn resolve_nodes(
     client: &ApiClient,
-    mut selection: NodeSelection,
+    selection: &NodeSelection,
 ) -> Result<(Option<String>, Option<Vec<String>>)> {
     if !selection.all {
-        let (cluster, nodes) = cluster_and_nodes(client, selection.nodes).await?;
+        let (cluster, nodes) = cluster_and_nodes(client, selection.nodes.clone()).await?;
         return Ok((Some(cluster), Some(nodes)));
     }
     if selection.nodes.len() > 1 {
         return Err(Error::Usage("--all takes a cluster, and no nodes".into()));
     }
-    Ok((selection.nodes.pop().or(selection.cluster), None))
+    let cluster = selection.nodes.first().or(selection.cluster.as_ref());
+    Ok((cluster.cloned(), None))
 }
 
 /// Splits the arguments `[CLUSTER] NODE...`. A cluster that is named like a node, such as `shard-1`,
