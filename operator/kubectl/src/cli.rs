@@ -106,6 +106,45 @@ pub enum Verb {
     Sidecar(Sidecar),
     /// Check on a scratch cluster that clients connect and fail over on this Kubernetes.
     Selftest(Selftest),
+    /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.
+    SiteManifest(SiteManifest),
+    /// A verb that submits a request to the operator.
+    #[command(flatten)]
+    Request(RequestVerb),
+    /// List the base backups, and the times to which a cluster can be restored.
+    Backups(Backups),
+    /// Print or apply the manifest of a new cluster that starts from another's backups.
+    Restore(Restore),
+    /// Show how keys or a ZEO database differ from an earlier state, and with --apply put them back.
+    Rewind(Rewind),
+    /// Make the etcd that a cluster follows refuse writes, and open the cluster to its clients.
+    Cutover(Cutover),
+    /// Collect a support bundle as a zip file. Secrets are not read.
+    Report(Report),
+    /// Copy a local Data.fs and its blobs into an empty ZEO cluster, or resume that copy.
+    Import(TransferArgs<ImportOptions>),
+    /// Copy a ZEO cluster's database into a new local Data.fs and blob directory.
+    Export(TransferArgs<ExportOptions>),
+    /// Abandon an unfinished import, and allow commits and packs. A pack may delete imported data.
+    EndImport {
+        /// The cluster.
+        cluster: String,
+    },
+    /// Check that every reachable object and blob of a ZEO cluster can be loaded.
+    Check(TransferArgs<CheckOptions>),
+    /// Remove old revisions and unreachable objects from a ZEO cluster.
+    Pack(TransferArgs<PackOptions>),
+    /// Print a shell completion script.
+    Completion {
+        /// The shell.
+        #[arg(value_enum)]
+        shell: Shell,
+    },
+}
+
+/// The verbs that submit a request to the operator.
+#[derive(Debug, Subcommand)]
+pub enum RequestVerb {
     /// Move the primary role to another node without data loss.
     Switchover(Switchover),
     /// Promote a node after the primary has failed, as Manual mode requires. A node that may be
@@ -134,43 +173,12 @@ pub enum Verb {
     Scrub(ClusterOnly),
     /// Take a base backup now, or verify the newest one.
     Backup(Backup),
-    /// List the base backups, and the times to which a cluster can be restored.
-    Backups(Backups),
-    /// Print or apply the manifest of a new cluster that starts from another's backups.
-    Restore(Restore),
-    /// Show how keys or a ZEO database differ from an earlier state, and with --apply put them back.
-    Rewind(Rewind),
-    /// Make the etcd that a cluster follows refuse writes, and open the cluster to its clients.
-    Cutover(Cutover),
-    /// Print the Secret and the manifest with which another Kubernetes cluster replicates this one.
-    SiteManifest(SiteManifest),
     /// Stop writes at the home site, and issue the token that promotes another site.
     Demote(Demote),
     /// Make a replica cluster the home site: with a token, or by force with --accept-data-loss.
     PromoteSite(PromoteSite),
     /// Discard the volumes that diverged in another site's forced promotion, and resync.
     Rejoin(Rejoin),
-    /// Collect a support bundle as a zip file. Secrets are not read.
-    Report(Report),
-    /// Copy a local Data.fs and its blobs into an empty ZEO cluster, or resume that copy.
-    Import(TransferArgs<ImportOptions>),
-    /// Copy a ZEO cluster's database into a new local Data.fs and blob directory.
-    Export(TransferArgs<ExportOptions>),
-    /// Abandon an unfinished import, and allow commits and packs. A pack may delete imported data.
-    EndImport {
-        /// The cluster.
-        cluster: String,
-    },
-    /// Check that every reachable object and blob of a ZEO cluster can be loaded.
-    Check(TransferArgs<CheckOptions>),
-    /// Remove old revisions and unreachable objects from a ZEO cluster.
-    Pack(TransferArgs<PackOptions>),
-    /// Print a shell completion script.
-    Completion {
-        /// The shell.
-        #[arg(value_enum)]
-        shell: Shell,
-    },
 }
 
 /// Selects one cluster or all of them.

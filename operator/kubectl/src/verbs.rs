@@ -8,7 +8,8 @@ use serde::Serialize;
 use standby_api::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
-    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, Selection, Status, Verb,
+    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, RequestVerb, Selection,
+    Status, Verb,
 };
 use crate::client::{ApiClient, apply, report, watch};
 use crate::cluster::owns_node;
@@ -91,8 +92,8 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         Verb::SiteManifest(args) => site_manifest::print(client, &args, output).await?,
         // Handled earlier, because it needs no API server.
         Verb::Completion { .. } => {}
-        change => {
-            let (cluster, request, flags) = parse_request(client, change).await?;
+        Verb::Request(verb) => {
+            let (cluster, request, flags) = parse_request(client, verb).await?;
             return submit(client, cluster.as_deref(), request, &flags, output).await;
         }
     }
@@ -123,16 +124,16 @@ where
 /// The cluster, request and flags of a modifying verb.
 type Submission = (Option<String>, Request, ApplyFlags);
 
-async fn parse_request(client: &ApiClient, verb: Verb) -> Result<Submission> {
+async fn parse_request(client: &ApiClient, verb: RequestVerb) -> Result<Submission> {
     Ok(match verb {
-        Verb::Switchover(args) => (
+        RequestVerb::Switchover(args) => (
             args.cluster,
             Request::Switchover { to: args.to },
             args.flags,
         ),
-        Verb::Promote(args) => promote(client, args).await?,
-        Verb::Recover(args) => recover(client, args).await?,
-        Verb::Fence(args) => {
+        RequestVerb::Promote(args) => promote(client, args).await?,
+        RequestVerb::Recover(args) => recover(client, args).await?,
+        RequestVerb::Fence(args) => {
             let (cluster, nodes) = cluster_and_nodes(client, args.nodes).await?;
             let request = Request::Fence {
                 nodes,
@@ -140,54 +141,32 @@ async fn parse_request(client: &ApiClient, verb: Verb) -> Result<Submission> {
             };
             (Some(cluster), request, args.flags)
         }
-        Verb::Unfence(args) => {
+        RequestVerb::Unfence(args) => {
             let (cluster, nodes) = resolve_nodes(client, &args).await?;
             (cluster, Request::Unfence { nodes }, args.flags)
         }
-        Verb::Restart(args) => {
+        RequestVerb::Restart(args) => {
             let (cluster, nodes) = resolve_nodes(client, &args).await?;
             let pods = Vec::new();
             (cluster, Request::Restart { nodes, pods }, args.flags)
         }
-        Verb::Pause(args) => (args.cluster, Request::Pause(true), args.flags),
-        Verb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
-        Verb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
-        Verb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
-        Verb::Scrub(args) => (args.cluster, Request::Scrub(Timestamp::now()), args.flags),
-        Verb::Backup(args) => {
+        RequestVerb::Pause(args) => (args.cluster, Request::Pause(true), args.flags),
+        RequestVerb::Resume(args) => (args.cluster, Request::Pause(false), args.flags),
+        RequestVerb::Hibernate(args) => (args.cluster, Request::Hibernate(true), args.flags),
+        RequestVerb::Wake(args) => (args.cluster, Request::Hibernate(false), args.flags),
+        RequestVerb::Scrub(args) => (args.cluster, Request::Scrub(Timestamp::now()), args.flags),
+        RequestVerb::Backup(args) => {
             let verify = args.verify;
             let at = Timestamp::now();
             (args.cluster, Request::Backup { verify, at }, args.flags)
         }
-        Verb::Demote(args) => (Some(args.cluster), Request::Demote(args.to), args.flags),
-        Verb::PromoteSite(args) => promote_site(client, args).await?,
-        Verb::Rejoin(args) => (
+        RequestVerb::Demote(args) => (Some(args.cluster), Request::Demote(args.to), args.flags),
+        RequestVerb::PromoteSite(args) => promote_site(client, args).await?,
+        RequestVerb::Rejoin(args) => (
             Some(args.cluster),
             Request::Rejoin(args.confirm),
             args.flags,
         ),
-        Verb::Status(_)
-        | Verb::SiteManifest(_)
-        | Verb::Backups(_)
-        | Verb::Restore(_)
-        | Verb::Rewind(_)
-        | Verb::Cutover(_)
-        | Verb::Connect(_)
-        | Verb::Sidecar(_)
-        | Verb::Selftest(_)
-        | Verb::Plan(_)
-        | Verb::Why(_)
-        | Verb::Usage(_)
-        | Verb::Top(_)
-        | Verb::Report(_)
-        | Verb::Import(_)
-        | Verb::Export(_)
-        | Verb::EndImport { .. }
-        | Verb::Check(_)
-        | Verb::Pack(_)
-        | Verb::Completion { .. } => {
-            unreachable!("verbs that submit no request are handled by the caller")
-        }
     })
 }
 
