@@ -8,8 +8,7 @@ use serde::Serialize;
 use standby_api::{OrderOutcome, StandbyCluster};
 
 use crate::cli::{
-    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, Recover, RequestVerb, Selection,
-    Status, Verb,
+    ApplyFlags, Format, NodeSelection, Promote, PromoteSite, RequestVerb, Selection, Status, Verb,
 };
 use crate::client::{ApiClient, apply, report, watch};
 use crate::cluster::owns_node;
@@ -132,7 +131,13 @@ async fn parse_request(client: &ApiClient, verb: RequestVerb) -> Result<Submissi
             args.flags,
         ),
         RequestVerb::Promote(args) => promote(client, args).await?,
-        RequestVerb::Recover(args) => recover(client, args).await?,
+        RequestVerb::Recover(args) => {
+            let request = Request::Recover {
+                approval: approval(client, args.confirm, args.reason).await?,
+                loses_up_to: args.loses_up_to,
+            };
+            (Some(args.cluster), request, args.flags)
+        }
         RequestVerb::Fence(args) => {
             let (cluster, nodes) = cluster_and_nodes(client, args.nodes).await?;
             let request = Request::Fence {
@@ -221,15 +226,20 @@ async fn cluster_of(client: &ApiClient, nodes: &[String]) -> Result<String> {
     owner.map_or(by_name, |cluster| Ok(cluster.name_any()))
 }
 
+/// An approval in the name of the user that the API server has authenticated.
+async fn approval(client: &ApiClient, confirm: String, reason: String) -> Result<Approval> {
+    Ok(Approval {
+        confirm,
+        by: client.user_name().await?,
+        reason,
+    })
+}
+
 async fn promote_site(client: &ApiClient, args: PromoteSite) -> Result<Submission> {
     let request = match (args.token, args.confirm, args.reason) {
         (Some(token), ..) => Request::PromoteSite(token),
         (None, Some(confirm), Some(reason)) if args.accept_data_loss => {
-            Request::ForcePromoteSite(Approval {
-                confirm,
-                by: client.user_name().await?,
-                reason,
-            })
+            Request::ForcePromoteSite(approval(client, confirm, reason).await?)
         }
         _ => return Err(Error::Usage("pass --token or --accept-data-loss".into())),
     };
@@ -239,14 +249,8 @@ async fn promote_site(client: &ApiClient, args: PromoteSite) -> Result<Submissio
 async fn promote(client: &ApiClient, args: Promote) -> Result<Submission> {
     let loss = match (args.loses_up_to, args.confirm, args.reason) {
         (Some(loses_up_to), Some(confirm), Some(reason)) if args.accept_data_loss => {
-            let by = client.user_name().await?;
-            let approval = Approval {
-                confirm,
-                by,
-                reason,
-            };
             Some(DataLossApproval {
-                approval,
+                approval: approval(client, confirm, reason).await?,
                 loses_up_to,
             })
         }
@@ -255,20 +259,6 @@ async fn promote(client: &ApiClient, args: Promote) -> Result<Submission> {
     let request = Request::Promote {
         node: args.node,
         loss,
-    };
-    Ok((Some(args.cluster), request, args.flags))
-}
-
-async fn recover(client: &ApiClient, args: Recover) -> Result<Submission> {
-    let by = client.user_name().await?;
-    let approval = Approval {
-        confirm: args.confirm,
-        by,
-        reason: args.reason,
-    };
-    let request = Request::Recover {
-        approval,
-        loses_up_to: args.loses_up_to,
     };
     Ok((Some(args.cluster), request, args.flags))
 }

@@ -23,24 +23,14 @@ const ACTION_RECOVERY: &str = "acceptRecovery";
 /// The hint for a request that the operator does not offer.
 const SEE_OPTIONS: &str = "`kubectl standby status` lists the available options";
 
-/// The value of `standby.dev/accept-data-loss`.
+/// The value of `standby.dev/accept-data-loss`, or without a node, of `standby.dev/accept-recovery`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct DataLossAnnotation<'a> {
+struct ApprovalAnnotation<'a> {
     cluster: &'a str,
     epoch: i64,
-    node: &'a str,
-    loses_up_to: i64,
-    by: &'a str,
-    why: &'a str,
-}
-
-/// The value of `standby.dev/accept-recovery`.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RecoveryAnnotation<'a> {
-    cluster: &'a str,
-    epoch: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     loses_up_to: Option<i64>,
     by: &'a str,
@@ -176,11 +166,11 @@ pub(super) fn promote_with_loss(
     };
     check_accepted_index(option, Some(loss.loses_up_to))?;
     let epoch = request_epoch(cluster, status, Some(option))?;
-    let value = serde_json::to_string(&DataLossAnnotation {
+    let value = serde_json::to_string(&ApprovalAnnotation {
         cluster: &full_name(cluster),
         epoch,
-        node,
-        loses_up_to: loss.loses_up_to,
+        node: Some(node),
+        loses_up_to: Some(loss.loses_up_to),
         by: &loss.approval.by,
         why: &loss.approval.reason,
     })?;
@@ -224,9 +214,10 @@ pub(super) fn recover(
     };
     check_accepted_index(option, loses_up_to)?;
     let epoch = request_epoch(cluster, status, Some(option))?;
-    let value = serde_json::to_string(&RecoveryAnnotation {
+    let value = serde_json::to_string(&ApprovalAnnotation {
         cluster: &full_name(cluster),
         epoch,
+        node: None,
         loses_up_to,
         by: &approval.by,
         why: &approval.reason,
