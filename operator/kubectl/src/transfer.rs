@@ -28,12 +28,37 @@ use crate::limits::{PORT_FORWARD_MS, ms};
 use crate::render::Render;
 use crate::text::one_line;
 
-/// Output of `import` and `export`.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct TransferDocument {
+/// Output of these verbs.
+#[derive(Serialize)]
+pub(crate) struct Document<T> {
     #[serde(flatten)]
     header: Header,
+    #[serde(flatten)]
+    pub result: T,
+    #[serde(skip)]
+    text: String,
+}
+
+impl<T> Document<T> {
+    fn new(kind: &'static str, target: &Target, text: &str, result: T) -> Self {
+        Self {
+            header: Header::of(kind, &target.cluster),
+            result,
+            text: format!("{}: {text}\n", full_name(&target.cluster)),
+        }
+    }
+}
+
+impl<T> Render for Document<T> {
+    fn render(&self, _: Timestamp) -> String {
+        self.text.clone()
+    }
+}
+
+/// The result of `import` and `export`.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Copied {
     file: String,
     transactions: u64,
     already_present: u64,
@@ -44,42 +69,28 @@ pub struct TransferDocument {
     skipped: u64,
     last_transaction: String,
     warnings: Vec<String>,
-    #[serde(skip)]
-    text: String,
 }
 
-impl TransferDocument {
-    fn new(kind: &'static str, cluster: &StandbyCluster, file: &Path, summary: Summary) -> Self {
-        Self {
-            header: Header::of(kind, cluster),
-            file: file.display().to_string(),
-            text: format!(
-                "{}: {}ed {summary}\n",
-                full_name(cluster),
-                kind.to_lowercase()
-            ),
-            transactions: summary.transactions,
-            already_present: summary.already_present,
-            records: summary.records,
-            blobs: summary.blobs,
-            bytes: summary.bytes,
-            skipped: summary.skipped,
-            last_transaction: summary.last.to_string(),
-            warnings: summary.warnings,
-        }
-    }
-}
-
-impl Render for TransferDocument {
-    fn render(&self, _: Timestamp) -> String {
-        self.text.clone()
-    }
+fn copied(kind: &'static str, target: &Target, file: &Path, summary: Summary) -> Document<Copied> {
+    let text = format!("{}ed {summary}", kind.to_lowercase());
+    let result = Copied {
+        file: file.display().to_string(),
+        transactions: summary.transactions,
+        already_present: summary.already_present,
+        records: summary.records,
+        blobs: summary.blobs,
+        bytes: summary.bytes,
+        skipped: summary.skipped,
+        last_transaction: summary.last.to_string(),
+        warnings: summary.warnings,
+    };
+    Document::new(kind, target, &text, result)
 }
 
 pub(crate) async fn import(
     api: &ApiClient,
     args: &TransferArgs<ImportOptions>,
-) -> Result<TransferDocument> {
+) -> Result<Document<Copied>> {
     // Checking a large file takes minutes, so the cluster is checked before it and again after.
     Target::find(api, &args.cluster, false).await?;
     let import = Import::check(&args.options)?;
@@ -97,28 +108,18 @@ pub(crate) async fn import(
     };
     let work = async |client: &mut Client| import.run_reconnecting(client, reconnect).await;
     let summary = Box::pin(interruptible(target.session(api, work))).await?;
-    Ok(TransferDocument::new(
-        "Import",
-        &target.cluster,
-        &args.options.file,
-        summary,
-    ))
+    Ok(copied("Import", &target, &args.options.file, summary))
 }
 
 pub(crate) async fn export(
     api: &ApiClient,
     args: &TransferArgs<ExportOptions>,
-) -> Result<TransferDocument> {
+) -> Result<Document<Copied>> {
     let target = Target::find(api, &args.cluster, true).await?;
     let export = Export::prepare(&args.options)?;
     let summary =
         interruptible(target.session(api, async |client| export.run(client).await)).await?;
-    Ok(TransferDocument::new(
-        "Export",
-        &target.cluster,
-        &args.options.file,
-        summary,
-    ))
+    Ok(copied("Export", &target, &args.options.file, summary))
 }
 
 /// A cluster's node, and how to connect to it.

@@ -1,44 +1,13 @@
 //! The `check`, `pack` and `end-import` verbs.
 
-use jiff::Timestamp;
 use serde::Serialize;
 use standby_zeo_transfer::{self as zeo, CheckOptions, PackOptions};
 
-use super::Target;
+use super::{Document, Target};
 use crate::cli::TransferArgs;
 use crate::client::ApiClient;
-use crate::cluster::full_name;
-use crate::document::Header;
 use crate::error::Result;
 use crate::progress::ProgressLine;
-use crate::render::Render;
-
-/// Output of these verbs.
-#[derive(Serialize)]
-pub(crate) struct Document<T> {
-    #[serde(flatten)]
-    header: Header,
-    #[serde(flatten)]
-    pub result: T,
-    #[serde(skip)]
-    text: String,
-}
-
-impl<T> Document<T> {
-    fn new(kind: &'static str, target: &Target, text: &str, result: T) -> Self {
-        Self {
-            header: Header::of(kind, &target.cluster),
-            result,
-            text: format!("{}: {}\n", full_name(&target.cluster), text.trim_end()),
-        }
-    }
-}
-
-impl<T> Render for Document<T> {
-    fn render(&self, _: Timestamp) -> String {
-        self.text.clone()
-    }
-}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -89,7 +58,7 @@ pub(crate) async fn check(
         problems: report.problems,
         warnings: report.warnings,
     };
-    Ok(Document::new("Check", &target, &text, result))
+    Ok(Document::new("Check", &target, text.trim_end(), result))
 }
 
 pub(crate) async fn pack(
@@ -123,7 +92,8 @@ pub(crate) async fn pack(
         bytes: report.bytes,
         missing_objects: report.missing_objects,
     };
-    Ok(Document::new("Pack", &target, &report.to_string(), result))
+    let text = report.to_string();
+    Ok(Document::new("Pack", &target, text.trim_end(), result))
 }
 
 pub(crate) async fn end_import(api: &ApiClient, cluster: &str) -> Result<Document<ImportEnded>> {
