@@ -102,7 +102,7 @@ pub enum Error {
         /// The API server's message.
         message: String,
     },
-    /// The API server is unreachable, or its response could not be read.
+    /// The client cannot be created, the API server is unreachable, or its response cannot be read.
     #[error("{what}: {}", chain(.source.as_ref()))]
     Unreachable {
         /// The call that failed.
@@ -124,9 +124,6 @@ pub enum Error {
     /// The kubeconfig is missing or invalid.
     #[error("kubeconfig: {0}")]
     Kubeconfig(#[from] kube::config::KubeconfigError),
-    /// The client could not be created.
-    #[error("cannot connect: {}", chain(.0.as_ref()))]
-    Connect(#[source] Box<kube::Error>),
     /// The cluster was deleted while the command was running.
     #[error("{0} was deleted")]
     Deleted(String),
@@ -195,7 +192,6 @@ impl Error {
             | Self::ApiTimeout { .. }
             | Self::Conflict(..)
             | Self::Kubeconfig(_)
-            | Self::Connect(_)
             | Self::Local { .. }
             | Self::File { .. }
             | Self::Pack(_)
@@ -241,7 +237,7 @@ impl Error {
                 "install the operator first (helm install, as the README shows), or choose another --context"
                     .to_owned()
             }
-            Self::ApiTimeout { .. } | Self::Unreachable { .. } | Self::Connect(_) => {
+            Self::ApiTimeout { .. } | Self::Unreachable { .. } => {
                 "check that the API server is reachable, for example with `kubectl version`".to_owned()
             }
             Self::Conflict(..) => "try again".to_owned(),

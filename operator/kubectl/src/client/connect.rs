@@ -27,9 +27,12 @@ pub fn connect(global: &Global) -> Result<ApiClient> {
     let namespace = global.namespace.as_ref();
     let namespace = namespace.unwrap_or(&config.default_namespace).clone();
     let kubectl = Kubectl::new(&global);
-    let client = proxy::client(config.clone());
+    let client = proxy::client(config.clone()).map_err(|error| Error::Unreachable {
+        what: "cannot connect".to_owned(),
+        source: Box::new(error),
+    })?;
     let session = Arc::new(Mutex::new(Session {
-        client: client.map_err(|error| Error::Connect(Box::new(error)))?,
+        client,
         global,
         config,
         renewed: None,

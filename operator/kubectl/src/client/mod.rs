@@ -13,12 +13,14 @@ pub mod watch;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
+use futures::FutureExt as _;
 use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::authentication::v1::SelfSubjectReview;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, Preconditions};
+use kube::core::Status;
 use kube::{Client, ResourceExt};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -112,6 +114,18 @@ impl ApiCall {
         self.run_within(limits::API_CALL_MS, call)
     }
 
+    /// Like [`Self::run`], but returns `None` if the API server refuses with an expected status.
+    fn run_unless<T>(
+        self,
+        is_expected: fn(&Status) -> bool,
+        call: impl Future<Output = kube::Result<T>>,
+    ) -> impl Future<Output = Result<Option<T>>> {
+        self.run(call.map(move |result| match result {
+            Err(kube::Error::Api(status)) if is_expected(&status) => Ok(None),
+            result => result.map(Some),
+        }))
+    }
+
     async fn run_within<T>(
         self,
         limit_ms: u64,
@@ -183,13 +197,8 @@ impl ApiClient {
         let api_call = ApiCall::new("get", CLUSTERS, Some(namespace));
         let api = self.clusters(namespace);
         // kube's `get_opt` would take a missing CRD for a missing cluster.
-        let read = async {
-            match api.get(name).await {
-                Err(kube::Error::Api(status)) if status.reason == NOT_FOUND => Ok(None),
-                result => result.map(Some),
-            }
-        };
-        api_call.run(read).await
+        let is_missing = |status: &Status| status.reason == NOT_FOUND;
+        api_call.run_unless(is_missing, api.get(name)).await
     }
 
     async fn only(&self) -> Result<StandbyCluster> {
@@ -273,15 +282,9 @@ impl ApiClient {
         let api = self.clusters(&namespace);
         let name = cluster.name_any();
         let patch = Patch::Merge(patch);
-        let write = async {
-            match api.patch(&name, &parameters, &patch).await {
-                Ok(written) => Ok(Some(written)),
-                Err(kube::Error::Api(status)) if status.is_conflict() => Ok(None),
-                Err(error) => Err(error),
-            }
-        };
+        let write = api.patch(&name, &parameters, &patch);
         let api_call = ApiCall::new("patch", CLUSTERS, Some(&namespace));
-        api_call.run(write).await
+        api_call.run_unless(Status::is_conflict, write).await
     }
 
     /// Creates a cluster. Returns `None` if one with its name exists.
@@ -292,15 +295,9 @@ impl ApiClient {
             ..PostParams::default()
         };
         let api = self.clusters(&namespace);
-        let write = async {
-            match api.create(&parameters, cluster).await {
-                Ok(created) => Ok(Some(created)),
-                Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(None),
-                Err(error) => Err(error),
-            }
-        };
+        let write = api.create(&parameters, cluster);
         let api_call = ApiCall::new("create", CLUSTERS, Some(&namespace));
-        api_call.run(write).await
+        api_call.run_unless(Status::is_already_exists, write).await
     }
 
     /// Deletes a cluster, unless it is gone or another has its name. With `version`, it also stays if it
@@ -316,14 +313,11 @@ impl ApiClient {
             resource_version: version,
         });
         let api = self.clusters(&namespace);
-        let delete = async {
-            match api.delete(&cluster.name_any(), &parameters).await {
-                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => Ok(()),
-                deleted => deleted.map(drop),
-            }
-        };
+        let name = cluster.name_any();
+        let delete = api.delete(&name, &parameters);
+        let is_moot = |status: &Status| matches!(status.code, 404 | 409);
         let api_call = ApiCall::new("delete", CLUSTERS, Some(&namespace));
-        api_call.run(delete).await
+        api_call.run_unless(is_moot, delete).await.map(drop)
     }
 
     /// The user name, as authenticated by the API server.
