@@ -26,6 +26,17 @@ use crate::report::{Entry, pack, redact, standard_omissions};
 /// The fields of a Kubernetes Node's spec that a report includes.
 const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
 
+/// The resources whose objects a report includes besides pods and Events, each with its file name.
+const OBJECTS: [(&str, &str); 7] = [
+    ("standbyclusters.standby.dev", "cluster"),
+    ("standbyviews.standby.dev", "view"),
+    ("persistentvolumeclaims", "claims"),
+    ("services", "services"),
+    ("endpointslices.discovery.k8s.io", "endpointslices"),
+    ("poddisruptionbudgets.policy", "poddisruptionbudgets"),
+    ("networkpolicies.networking.k8s.io", "networkpolicies"),
+];
+
 /// Collects a report and writes its archive.
 pub async fn report(client: &ApiClient, args: &Report) -> Result<ReportDocument> {
     let cluster = &client.find(args.cluster.as_deref()).await?;
@@ -145,65 +156,28 @@ impl Collector<'_> {
         self.add("why.txt", "output of `why`", redact::text(&why));
     }
 
+    /// The URL path of the cluster's objects: Standby's own have its name, and the others its label.
+    fn path_of(&self, resource: &str) -> String {
+        let all = collection(resource, &self.namespace);
+        if resource.ends_with(names::GROUP) {
+            return format!("{all}/{}", self.cluster);
+        }
+        let label = label(names::LABEL_CLUSTER, &self.cluster);
+        format!("{all}?labelSelector={label}")
+    }
+
     async fn objects(&mut self) {
-        let namespace = self.namespace.clone();
-        let cluster = self.cluster.clone();
-        let api_prefix = format!(
-            "/apis/{}/{}/namespaces/{namespace}",
-            names::GROUP,
-            names::VERSION
-        );
-        let label = label(names::LABEL_CLUSTER, &cluster);
-        let list_path = |api: &str, kind: &str| {
-            format!("/{api}/namespaces/{namespace}/{kind}?labelSelector={label}")
-        };
-        let resources = [
-            (
-                "standbyclusters.standby.dev",
-                format!("{api_prefix}/standbyclusters/{cluster}"),
-                "cluster.yaml",
-            ),
-            (
-                "standbyviews.standby.dev",
-                format!("{api_prefix}/standbyviews/{cluster}"),
-                "view.yaml",
-            ),
-            (
-                "persistentvolumeclaims",
-                list_path("api/v1", "persistentvolumeclaims"),
-                "claims.yaml",
-            ),
-            ("services", list_path("api/v1", "services"), "services.yaml"),
-            (
-                "endpointslices.discovery.k8s.io",
-                list_path("apis/discovery.k8s.io/v1", "endpointslices"),
-                "endpointslices.yaml",
-            ),
-            (
-                "poddisruptionbudgets.policy",
-                list_path("apis/policy/v1", "poddisruptionbudgets"),
-                "poddisruptionbudgets.yaml",
-            ),
-            (
-                "networkpolicies.networking.k8s.io",
-                list_path("apis/networking.k8s.io/v1", "networkpolicies"),
-                "networkpolicies.yaml",
-            ),
-        ];
-        for (resource, path, file) in resources {
+        for (resource, name) in OBJECTS {
+            let path = self.path_of(resource);
             if let Some(object) = self.read(resource, &path, resource).await {
-                self.object(file, resource, object);
+                self.object(&format!("{name}.yaml"), resource, object);
             }
         }
     }
 
     /// Adds the cluster's pods, and returns them.
     async fn pods(&mut self) -> Vec<Value> {
-        let path = format!(
-            "/api/v1/namespaces/{}/pods?labelSelector={}",
-            self.namespace,
-            label(names::LABEL_CLUSTER, &self.cluster)
-        );
+        let path = self.path_of("pods");
         let Some(list) = self.read("pods", &path, "pods").await else {
             return Vec::new();
         };
@@ -310,25 +284,14 @@ impl Collector<'_> {
         if namespaces.is_empty() {
             self.omit("the operator", &"no operator pod was found");
         }
+        let labeled = format!("?labelSelector={selector}");
+        let named = format!("/{}", super::OPERATOR_LEASE);
         for namespace in namespaces {
-            let resources = [
-                (
-                    "deployments.apps",
-                    format!(
-                        "/apis/apps/v1/namespaces/{namespace}/deployments?labelSelector={selector}"
-                    ),
-                    "deployment",
-                ),
-                (
-                    "leases.coordination.k8s.io",
-                    format!(
-                        "/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{}",
-                        super::OPERATOR_LEASE
-                    ),
-                    "lease",
-                ),
-            ];
-            for (resource, path, name) in resources {
+            for (resource, selection, name) in [
+                ("deployments.apps", &labeled, "deployment"),
+                ("leases.coordination.k8s.io", &named, "lease"),
+            ] {
+                let path = collection(resource, namespace) + selection;
                 let what = format!("{name} of the operator in {namespace}");
                 if let Some(object) = self.read(resource, &path, &what).await {
                     self.object(&format!("operator/{namespace}-{name}.yaml"), &what, object);
@@ -366,6 +329,18 @@ impl Collector<'_> {
 
 fn items(list: &Value) -> Vec<Value> {
     super::items(&list["items"]).to_vec()
+}
+
+/// The URL path of a namespace's objects. `resource` is `PLURAL` or `PLURAL.GROUP`.
+fn collection(resource: &str, namespace: &str) -> String {
+    let (plural, api) = match resource.split_once('.') {
+        None => (resource, "api/v1".to_owned()),
+        Some((plural, group @ names::GROUP)) => {
+            (plural, format!("apis/{group}/{}", names::VERSION))
+        }
+        Some((plural, group)) => (plural, format!("apis/{group}/v1")),
+    };
+    format!("/{api}/namespaces/{namespace}/{plural}")
 }
 
 /// Encodes a label selector for a URL query.
