@@ -26,17 +26,16 @@ const CHECK_FAILOVER: &str =
 const CHECK_LATENCY: &str =
     "look for hosts that are short of CPU, for slow volumes, and for slow links between the hosts";
 
-#[derive(Clone, Copy)]
 pub(super) enum Fault {
     Switchover,
-    Kill,
-    Freeze,
+    /// A request to an agent in the primary's container.
+    Signal(Request),
 }
 
 pub(super) const ALL: [(Check, Fault); 3] = [
     (Check::Switchover, Fault::Switchover),
-    (Check::Kill, Fault::Kill),
-    (Check::Freeze, Fault::Freeze),
+    (Check::Kill, Fault::Signal(Request::Kill)),
+    (Check::Freeze, Fault::Signal(Request::Freeze)),
 ];
 
 fn milliseconds(duration: Duration) -> String {
@@ -153,16 +152,10 @@ pub(super) async fn inject(
                 )
                 .await?;
         }
-        Fault::Kill => {
+        Fault::Signal(request) => {
             agent
                 .insert(Agent::start(scratch, &old, "node")?)
-                .ask::<()>(&Request::Kill, CHECK_POD)
-                .await?;
-        }
-        Fault::Freeze => {
-            agent
-                .insert(Agent::start(scratch, &old, "node")?)
-                .ask::<()>(&Request::Freeze, CHECK_POD)
+                .ask::<()>(&request, CHECK_POD)
                 .await?;
         }
     }
