@@ -4,7 +4,6 @@ use std::path::Path;
 
 use kube::ResourceExt;
 use standby_api::Interface;
-use standby_rewind::etcd::Direction;
 use standby_rewind::{Error as Cause, Report};
 
 use super::{Run, flags};
@@ -21,11 +20,7 @@ impl Run<'_> {
 
     /// The command that resumes or undoes the rewind in `file`, as the same etcd user and beside the
     /// same clients.
-    fn file_command(&self, file: &Path, direction: Direction) -> String {
-        let flag = match direction {
-            Direction::Resume => "--resume",
-            Direction::Undo => "--undo",
-        };
+    fn file_command(&self, file: &Path, flag: &str) -> String {
         let mut words = vec![format!("{flag}={}", quoted(&file.display().to_string()))];
         words.extend(self.args.with_clients.then(|| "--with-clients".to_owned()));
         if let Some(user) = &self.args.user {
@@ -40,27 +35,23 @@ impl Run<'_> {
         self.command(&words.join(" "))
     }
 
-    /// The command that finishes what this run has begun to write from `file`.
-    fn continue_command(&self, file: &Path) -> String {
-        match self.args.undo {
-            Some(_) => self.file_command(file, Direction::Undo),
-            None => self.file_command(file, Direction::Resume),
-        }
-    }
-
-    /// The command that takes back what this run has written from `file`.
-    fn revert_command(&self, file: &Path) -> String {
-        match self.args.undo {
-            Some(_) => self.file_command(file, Direction::Resume),
-            None => self.file_command(file, Direction::Undo),
-        }
+    /// The commands that finish, and that take back, what this run has begun to write from `file`.
+    fn file_commands(&self, file: &Path) -> [String; 2] {
+        let flags = match self.args.undo {
+            Some(_) => ["--undo", "--resume"],
+            None => ["--resume", "--undo"],
+        };
+        flags.map(|flag| self.file_command(file, flag))
     }
 
     /// The command that undoes what `report` has written.
     pub fn undo(&self, report: &Report, file: Option<&Path>) -> Option<String> {
         let after = report.after.as_ref().filter(|_| report.changed() > 0)?;
         Some(match file {
-            Some(file) => self.revert_command(file),
+            Some(file) => {
+                let [_, back] = self.file_commands(file);
+                back
+            }
             // The command names the rewind's own transaction, because the one before it may be so
             // old that the next pack covers its ID.
             None if self.args.skip_check => self.command(&format!("--before {after} --skip-check")),
@@ -117,11 +108,8 @@ impl Run<'_> {
             _ => None,
         };
         let state = begun.map(|file| {
-            format!(
-                "Some keys may have been written.\n  To go on: {}\n  To go back: {}",
-                self.continue_command(file),
-                self.revert_command(file)
-            )
+            let [onward, back] = self.file_commands(file);
+            format!("Some keys may have been written.\n  To go on: {onward}\n  To go back: {back}")
         });
         let advice = match (fix, state) {
             (Some(fix), Some(state)) => Some(format!("{fix}. {state}")),
