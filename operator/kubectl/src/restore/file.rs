@@ -4,16 +4,13 @@ use std::io::Read as _;
 use std::path::Path;
 
 use kube::{CustomResourceExt, Resource};
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use serde_saphyr::options::DuplicateKeyPolicy;
+use standby_api::StandbyCluster;
 use standby_core::input;
 
-/// Reads the only object of kind `K` in a file, or in standard input if `path` is `-`.
-pub(super) fn read<K>(path: &Path) -> Result<K, String>
-where
-    K: CustomResourceExt + Resource<DynamicType = ()> + DeserializeOwned,
-{
+/// Reads the only `StandbyCluster` in a file, or in standard input if `path` is `-`.
+pub(super) fn read(path: &Path) -> Result<StandbyCluster, String> {
     let contents = if path == Path::new("-") {
         let mut contents = Vec::new();
         let read = std::io::stdin().read_to_end(&mut contents);
@@ -36,14 +33,14 @@ where
         let list = document["items"].as_array();
         list.map_or(std::slice::from_ref(document), Vec::as_slice)
     });
-    let kind = K::kind(&());
+    let kind = StandbyCluster::kind(&());
     let found: Vec<Value> = objects
         .filter(|object| object["kind"] == *kind)
         .cloned()
         .collect();
     let [mut object] = <[Value; 1]>::try_from(found)
         .map_err(|all| format!("must hold one {kind}, has {}", all.len()))?;
-    let crd = json!(K::crd());
+    let crd = json!(StandbyCluster::crd());
     let schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     let mut unknown = Vec::new();
     prune(&mut object["spec"], schema, "spec", &mut unknown);
