@@ -89,13 +89,14 @@ pub async fn serve<K: Kernel>(
     };
     let members = listeners.members.into_iter().enumerate();
     let members =
-        members.map(|(index, port)| clients.serve_port(Some(port), PortKind::Member(index)));
+        members.map(|(index, port)| clients.serve_port(Some(port), Access::Member(index), None));
+    let zeo_port = options.zeo_listen.map(|address| address.port());
     let accept_all = async {
         tokio::join!(
             futures::future::join_all(members),
-            clients.serve_port(Some(listeners.clients), PortKind::Clients),
-            clients.serve_port(listeners.zeo_clients, PortKind::ZeoClients),
-            clients.serve_port(listeners.readers, PortKind::Readers),
+            clients.serve_port(Some(listeners.clients), Access::ReadWrite, None),
+            clients.serve_port(listeners.zeo_clients, Access::ReadWrite, zeo_port),
+            clients.serve_port(listeners.readers, Access::ReadOnly, None),
         )
     };
     tokio::select! {
@@ -128,15 +129,6 @@ async fn watch_flows<K: Kernel>(state: Arc<State>) {
     }
 }
 
-/// The ports for clients, as in [`Listeners`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PortKind {
-    Clients,
-    ZeoClients,
-    Readers,
-    Member(usize),
-}
-
 struct Clients<'a> {
     options: &'a Options,
     state: Arc<State>,
@@ -147,19 +139,13 @@ struct Clients<'a> {
 
 impl Clients<'_> {
     /// Accepts the clients of one port, until it turns out to belong to the other interface. Then the
-    /// port closes, because the application that shares a sidecar's pod may need it.
-    async fn serve_port(&self, listener: Option<TcpListener>, kind: PortKind) {
+    /// port closes, because the application that shares a sidecar's pod may need it. Only
+    /// `--zeo-listen` has a `port`, as in [`Route`].
+    async fn serve_port(&self, listener: Option<TcpListener>, access: Access, port: Option<u16>) {
         let Some(listener) = listener else { return };
-        let zeo_port = self.options.zeo_listen.map(|address| address.port());
-        let (access, port) = match kind {
-            PortKind::Clients => (Access::ReadWrite, None),
-            PortKind::ZeoClients => (Access::ReadWrite, zeo_port),
-            PortKind::Readers => (Access::ReadOnly, None),
-            PortKind::Member(index) => (Access::Member(index), None),
-        };
         let is_unneeded = async {
-            let serves_zeo = zeo_port? == self.state.client_port().await;
-            let is_for_etcd = matches!(kind, PortKind::Clients | PortKind::Member(_));
+            let serves_zeo = self.options.zeo_listen?.port() == self.state.client_port().await;
+            let is_for_etcd = port.is_none() && access != Access::ReadOnly;
             (serves_zeo == is_for_etcd).then_some(())
         };
         tokio::select! {
