@@ -16,6 +16,7 @@ use standby_core::VolumeId;
 
 use crate::config::STANDALONE_CLUSTER;
 use crate::limits::RESTORE_THREADS_MAX;
+use crate::logging::Logging;
 
 /// The flag that decides whether a command reads unencrypted objects.
 #[derive(Debug, clap::Args)]
@@ -39,6 +40,10 @@ impl Encryption {
 /// have the same cluster ID.
 fn standalone_archive_id(volume: &VolumeId) -> String {
     format!("{STANDALONE_CLUSTER}-{volume}")
+}
+
+fn start_logging(flags: &Logging, cluster_id: Option<&str>, name: &str) -> Result<()> {
+    flags.start(cluster_id, name).map_err(Error::configuration)
 }
 
 fn process_error(error: &std::io::Error) -> Error {

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::failure_log::{FailureLog, Line};
 pub use self::options::Options;
-use super::{process_error, termination};
+use super::{process_error, start_logging, termination};
 use crate::config::InterfaceName;
 use crate::limits::{ARCHIVE_FLUSH_AT_EXIT_MS, ARCHIVE_THREADS_MAX};
 use crate::replication::{Clock, unix_ms};
@@ -100,10 +100,7 @@ struct Archiver {
 }
 
 pub(crate) fn run(options: Options) -> Result<String> {
-    options
-        .logging
-        .start(options.cluster_id.as_deref(), NAME)
-        .map_err(Error::configuration)?;
+    start_logging(&options.logging, options.cluster_id.as_deref(), NAME)?;
     options.check()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .max_blocking_threads(ARCHIVE_THREADS_MAX)

@@ -4,8 +4,8 @@ use clap::Args;
 use standby_archive::{Archive, Audit, Error, Result, Store, StoreOptions, rfc3339};
 use standby_control::archive::ARCHIVE_NOT_FOUND;
 
-use super::block_on;
 use super::state::describe_mark;
+use super::{block_on, start_logging};
 use crate::logging::Logging;
 
 /// The flags of `backups`.
@@ -19,10 +19,7 @@ pub struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> Result<String> {
-    options
-        .logging
-        .start(None, "backups")
-        .map_err(Error::configuration)?;
+    start_logging(&options.logging, None, "backups")?;
     block_on(list(Store::open(&options.store)?))
 }
 

@@ -16,7 +16,7 @@ use standby_mirror::{Mirror, SourceOptions};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 
-use super::{process_error, termination};
+use super::{process_error, start_logging, termination};
 use crate::control::{self, CloseReason, Responder};
 use crate::limits::{CONTROL_SILENT_MS, HANDSHAKE_MS};
 use crate::logging::Logging;
@@ -54,8 +54,7 @@ struct Process {
 }
 
 pub(crate) fn run(options: Options) -> Result<String> {
-    let logging = options.logging.start(Some(&options.cluster_id), "mirror");
-    logging.map_err(Error::configuration)?;
+    start_logging(&options.logging, Some(&options.cluster_id), "mirror")?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

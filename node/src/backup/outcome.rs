@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 /// The container's termination message.
-#[derive(Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Outcome {
     /// One of the reasons in [`standby_control::archive`].

@@ -16,9 +16,9 @@ use standby_store::volume::{Restore, Volume};
 
 pub use self::options::Options;
 use self::options::Revisions;
-use super::block_on;
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
+use super::{block_on, start_logging};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo};
 use crate::replication::unix_ms;
@@ -37,10 +37,11 @@ struct Filled {
 }
 
 pub(crate) fn run(options: &Options) -> Result<Outcome> {
-    options
-        .logging
-        .start(options.cluster_id.as_deref(), &options.name)
-        .map_err(Error::configuration)?;
+    start_logging(
+        &options.logging,
+        options.cluster_id.as_deref(),
+        &options.name,
+    )?;
     options.check()?;
     let etcd = &options.etcd();
     let zeo = &options.zeo();

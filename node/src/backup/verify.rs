@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::outcome::{Outcome, Reached};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{Encryption, block_on, open_source, warnings};
+use super::{Encryption, block_on, open_source, start_logging, warnings};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo, ZeoOptions};
 use crate::logging::Logging;
@@ -50,10 +50,11 @@ pub struct Options {
 }
 
 pub(crate) fn run(options: &Options) -> Result<Outcome> {
-    options
-        .logging
-        .start(options.source_cluster_id.as_deref(), "verify")
-        .map_err(Error::configuration)?;
+    start_logging(
+        &options.logging,
+        options.source_cluster_id.as_deref(),
+        "verify",
+    )?;
     let memory_limit = cgroup_memory_limit();
     let etcd = EtcdOptions {
         memory_limit,

@@ -1,6 +1,5 @@
 //! The commands `archive`, `restore`, `verify`, `backups`, `archives` and `mirror`.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -53,22 +52,12 @@ fn print(result: Result<String>) -> ExitCode {
 
 /// Prints the result, and writes it as JSON to `termination_log`.
 fn report(result: Result<Outcome>, termination_log: Option<&Path>) -> ExitCode {
-    // The exit code still tells the outcome if the output is closed.
-    let (outcome, code) = match result {
-        Ok(outcome) => {
-            let _ = writeln!(std::io::stdout(), "{}", outcome.message);
-            (outcome, ExitCode::SUCCESS)
-        }
-        Err(error) => {
-            let _ = writeln!(std::io::stderr(), "error: {error}");
-            let outcome = Outcome {
-                reason: error.reason,
-                message: error.message,
-                ..Outcome::default()
-            };
-            (outcome, ExitCode::FAILURE)
-        }
-    };
+    let code = print(result.clone().map(|outcome| outcome.message));
+    let outcome = result.unwrap_or_else(|error| Outcome {
+        reason: error.reason,
+        message: error.message,
+        ..Outcome::default()
+    });
     let json = serde_json::to_string(&outcome).expect("plain structs serialize to JSON");
     if let Some(Err(error)) = termination_log.map(|path| std::fs::write(path, json)) {
         tracing::warn!(%error, "cannot write --termination-log");
