@@ -18,15 +18,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{oneshot, watch};
 use tokio_util::codec::Framed;
 
+use super::PeerContext;
+use super::connection::{self, CloseReason};
 use super::dialer::{Addresses, connect};
 use super::network::Dial;
 use super::wire::{self, Extension, Packet};
-use super::{PeerContext, connection};
 use crate::limits::{HANDSHAKE_MS, VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
 use crate::replication::Command;
-
-/// Why a query failed. Only logged.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The identity that queries are sent with.
 #[derive(Clone, Debug)]
@@ -96,7 +94,7 @@ impl Querier {
         known: &[PeerAddress],
         round: usize,
         answered: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), CloseReason> {
         let (reply, status) = oneshot::channel();
         context.send(Command::Status(reply))?;
         let status = status.await?;
@@ -146,7 +144,7 @@ impl Querier {
 }
 
 /// Sends the encoded `hello` and waits for the peer's view.
-async fn exchange<S>(stream: S, hello: Bytes) -> Result<View, Failure>
+async fn exchange<S>(stream: S, hello: Bytes) -> Result<View, CloseReason>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
