@@ -135,7 +135,11 @@ impl Collector<'_> {
     /// Reads an object or a list. On failure, records the omission and returns `None`.
     async fn read(&mut self, resource: &'static str, path: &str, what: &str) -> Option<Value> {
         let verb = if path.contains('?') { "list" } else { "get" };
-        let api_call = ApiCall::new(verb, resource, Some(&self.namespace));
+        let namespace = path
+            .split('/')
+            .skip_while(|part| *part != "namespaces")
+            .nth(1);
+        let api_call = ApiCall::new(verb, resource, namespace);
         match self.client.raw::<Value>(api_call, path).await {
             Ok(value) => Some(value),
             Err(error) => {

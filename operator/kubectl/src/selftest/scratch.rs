@@ -128,7 +128,7 @@ impl<'a> Scratch<'a> {
     pub async fn wait_until_started(&self, limit: Duration) -> Step {
         let began = Instant::now();
         let status = self.wait_for(names::CONDITION_READY, limit).await?;
-        let message = format!("3 nodes are ready after {} s", began.elapsed().as_secs());
+        let message = format!("the cluster is ready after {} s", began.elapsed().as_secs());
         Ok(match condition(&status, names::CONDITION_SAFE) {
             Some(safe) if safe.reason == "SingleHost" => Finding::warning(
                 format!("{message}, but the primary and its standby share a host"),

@@ -186,6 +186,7 @@ async fn manifest_lists_every_file_and_omission() {
     let left = manifest["leftOut"].to_string();
     assert!(left.contains("Secrets"), "{left}");
     assert!(left.contains("not allowed to list nodes"), "{left}");
+    assert!(!left.contains("list nodes in namespace"), "{left}");
     assert!(content(&files, "MANIFEST.txt").contains("not allowed to list nodes"));
 }
 
