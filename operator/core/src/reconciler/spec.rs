@@ -276,11 +276,10 @@ fn check_names(
             Some(group) => format!("spec.replicaGroups[{group}]"),
             None => "metadata.name".to_owned(),
         };
-        Some(Invalid::NameTaken {
-            field,
-            prefix,
-            owner,
-        })
+        Some(Invalid::Other(format!(
+            "{field}: the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another \
+             name, or delete that cluster and its PVCs if its data is not needed"
+        )))
     };
     let all = [&cluster].into_iter().chain(&cluster.groups);
     let errors: Vec<Invalid> = all.filter_map(conflict).collect();

@@ -389,11 +389,8 @@ impl Checker<'_> {
 
     fn needs(&mut self, field: &'static str, needs: Interface, given: Interface) {
         if needs != given {
-            self.errors.push(Invalid::OtherInterface {
-                field,
-                needs,
-                given,
-            });
+            self.errors
+                .push(Invalid::other_interface(field, needs, given));
         }
     }
 }

@@ -44,19 +44,18 @@ pub(super) fn check_list<'a>(
     }
     let mut usable: Vec<&ReplicaGroup> = Vec::new();
     for group in all {
-        let given = group.name.clone();
-        if !is_valid_name(&given) {
-            errors.push(Invalid::GroupName { given });
-        } else if usable.iter().any(|other| other.name == given) {
-            errors.push(Invalid::DuplicateGroup { given });
+        let given = &group.name;
+        if !is_valid_name(given) {
+            let field = "spec.replicaGroups: a name";
+            errors.push(Invalid::name(field, names::GROUP_NAME_LENGTH_MAX, given));
+        } else if usable.iter().any(|other| other.name == *given) {
+            let message = format!("spec.replicaGroups: the name {given:?} is used twice");
+            errors.push(Invalid::Other(message));
         } else {
             if group.recovery.is_some() && spec.interface != Interface::Zeo {
-                let problem = Invalid::OtherInterface {
-                    field: "spec.recovery",
-                    needs: Interface::Zeo,
-                    given: spec.interface,
-                };
-                errors.push(problem.in_group(&group.name));
+                let error =
+                    Invalid::other_interface("spec.recovery", Interface::Zeo, spec.interface);
+                errors.push(error.in_group(given));
             }
             usable.push(group);
         }

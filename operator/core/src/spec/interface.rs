@@ -50,11 +50,7 @@ pub(super) fn validate(
     ];
     for (field, needs, is_set) in sections {
         if is_set && given != needs {
-            errors.push(Invalid::OtherInterface {
-                field,
-                needs,
-                given,
-            });
+            errors.push(Invalid::other_interface(field, needs, given));
         }
     }
     match given {

@@ -3,27 +3,16 @@
 use std::collections::BTreeMap;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
-use standby_api::{Interface, names};
+use standby_api::Interface;
 
-use crate::spec::policy::WindowError;
 use crate::spec::quantity;
 
 /// No container starts in less memory.
 const MEMORY_LIMIT_MIN_BYTES: u64 = 4 << 20;
 
-/// One validation error.
+/// One validation error. It has a variant of its own only if code must recognize it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// The name is not usable as a prefix for pod and Service names.
-    #[error(
-        "metadata.name must start with a letter, contain only a-z, 0-9 and -, and have at most \
-         {max} characters, was {given:?}",
-        max = names::CLUSTER_NAME_LENGTH_MAX
-    )]
-    Name {
-        /// The rejected name.
-        given: String,
-    },
     /// A number is out of range.
     #[error("{field} must be between {min} and {max}, was {given}")]
     Range {
@@ -39,22 +28,6 @@ pub enum Invalid {
     /// Strict durability needs at least two instances.
     #[error("spec.instances: 1 needs spec.durability: Available, was Strict")]
     SingleStrict,
-    /// The spec has settings of an interface that the cluster does not serve.
-    #[error("{field} needs spec.interface: {needs:?}, was {given:?}")]
-    OtherInterface {
-        /// The path of the settings.
-        field: &'static str,
-        /// The interface that they belong to.
-        needs: Interface,
-        /// The cluster's interface.
-        given: Interface,
-    },
-    /// The ZEO pack schedule is malformed.
-    #[error("spec.zeo.pack.{problem}")]
-    PackSchedule {
-        /// The parse error.
-        problem: WindowError,
-    },
     /// The failure detection thresholds contradict each other.
     #[error(
         "spec.failover.detection.silenceMinMs must be at least {min} and at most {max}, was {given}"
@@ -67,103 +40,41 @@ pub enum Invalid {
         /// The rejected value.
         given: i64,
     },
-    /// A maintenance window is malformed.
-    #[error("spec.maintenance.windows[{at}].{problem}")]
-    Window {
-        /// The window's index in the list.
-        at: usize,
-        /// The parse error.
-        problem: WindowError,
-    },
-    /// A label or annotation key is reserved for the operator.
-    #[error("{field}: {key:?} is set by the operator: choose another key, outside standby.dev")]
-    Reserved {
-        /// The field's path.
-        field: &'static str,
-        /// The rejected key.
-        key: String,
-    },
-    /// A text does not have the required form.
-    #[error("{field} must be {expected}, was {given:?}")]
-    Form {
-        /// The field's path.
-        field: &'static str,
-        /// What is valid.
-        expected: &'static str,
-        /// The rejected value.
-        given: String,
-    },
-    /// A field cannot be used as given.
-    #[error("{field} {problem}")]
-    Field {
-        /// The field's path.
-        field: String,
-        /// The rest of the sentence.
-        problem: String,
-    },
-    /// A resource request exceeds its limit.
-    #[error("spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})")]
-    Resources {
-        /// The resource's name.
-        name: String,
-        /// The requested amount.
-        request: String,
-        /// The limit.
-        limit: String,
-    },
-    /// A group's name is not usable in pod and Service names.
-    #[error(
-        "spec.replicaGroups: a name must start with a letter, contain only a-z, 0-9 and -, and \
-         have at most {max} characters, was {given:?}",
-        max = names::GROUP_NAME_LENGTH_MAX
-    )]
-    GroupName {
-        /// The rejected name.
-        given: String,
-    },
-    /// Two groups have the same name.
-    #[error("spec.replicaGroups: the name {given:?} is used twice")]
-    DuplicateGroup {
-        /// The repeated name.
-        given: String,
-    },
-    /// A setting of one group is invalid.
-    #[error("spec.replicaGroups[{group}]: {problem}")]
-    Group {
-        /// The group's name.
-        group: String,
-        /// The error, with field paths relative to the group.
-        problem: String,
-    },
-    /// Another cluster has the names that this cluster or one of its groups needs.
-    #[error(
-        "{field}: the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another \
-         name, or delete that cluster and its PVCs if its data is not needed"
-    )]
-    NameTaken {
-        /// The field that the names are derived from.
-        field: String,
-        /// What the names start with.
-        prefix: String,
-        /// The other cluster.
-        owner: String,
-    },
+    /// Any other error, as its message.
+    #[error("{0}")]
+    Other(String),
 }
 
 impl Invalid {
+    /// A field cannot be used as given. `problem` is the rest of the sentence.
     pub(super) fn field(field: impl Into<String>, problem: impl Into<String>) -> Self {
-        Self::Field {
-            field: field.into(),
-            problem: problem.into(),
-        }
+        Self::Other(format!("{} {}", field.into(), problem.into()))
     }
 
-    pub(super) fn form(field: &'static str, expected: &'static str, given: &str) -> Self {
-        Self::Form {
-            field,
-            expected,
-            given: given.to_owned(),
-        }
+    /// A text does not have the required form.
+    pub(super) fn form(field: &str, expected: &str, given: &str) -> Self {
+        Self::field(field, format!("must be {expected}, was {given:?}"))
+    }
+
+    /// A label or annotation key is reserved for the operator.
+    pub(super) fn reserved(field: &str, key: &str) -> Self {
+        Self::Other(format!(
+            "{field}: {key:?} is set by the operator: choose another key, outside standby.dev"
+        ))
+    }
+
+    /// The spec has settings of an interface that the cluster does not serve.
+    pub(super) fn other_interface(field: &str, needs: Interface, given: Interface) -> Self {
+        let problem = format!("needs spec.interface: {needs:?}, was {given:?}");
+        Self::field(field, problem)
+    }
+
+    /// A name is not usable in the names of pods and Services.
+    pub(super) fn name(field: &str, max: usize, given: &str) -> Self {
+        Self::Other(format!(
+            "{field} must start with a letter, contain only a-z, 0-9 and -, and have at most \
+             {max} characters, was {given:?}"
+        ))
     }
 
     /// Restates an error about the cluster's field as one about the group's field of that name.
@@ -174,10 +85,7 @@ impl Invalid {
             Some(rest) => format!("service{rest}"),
             None => problem.to_owned(),
         };
-        Self::Group {
-            group: group.to_owned(),
-            problem,
-        }
+        Self::Other(format!("spec.replicaGroups[{group}]: {problem}"))
     }
 }
 

@@ -42,17 +42,17 @@ pub(crate) fn is_inheritable(key: &str) -> bool {
 /// Appends an error for each key of `map` that is reserved for the operator.
 pub(super) fn check_reserved(
     errors: &mut Vec<Invalid>,
-    field: &'static str,
+    field: &str,
     map: &BTreeMap<String, String>,
 ) {
-    let reserved = map.keys().filter(|key| is_reserved(key)).cloned();
-    errors.extend(reserved.map(|key| Invalid::Reserved { field, key }));
+    let reserved = map.keys().filter(|key| is_reserved(key));
+    errors.extend(reserved.map(|key| Invalid::reserved(field, key)));
 }
 
 /// The valid entries of `spec.inheritedMetadata`. The API server would refuse every object that has a
 /// malformed one.
 pub(super) fn inherited(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Metadata {
-    let mut accept = |field, key: &String, label_value: &str| {
+    let mut accept = |field: &str, key: &String, label_value: &str| {
         let (prefix, name) = key.split_once('/').unzip();
         let problem = if !prefix.is_none_or(is_dns_name) || !is_name(name.unwrap_or(key)) {
             format!("has the key {key:?}, which must be an optional DOMAIN/ and {NAME_FORM}")
@@ -61,8 +61,7 @@ pub(super) fn inherited(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) ->
         } else if is_inheritable(key) {
             return true;
         } else {
-            let key = key.clone();
-            errors.push(Invalid::Reserved { field, key });
+            errors.push(Invalid::reserved(field, key));
             return false;
         };
         errors.push(Invalid::field(field, problem));

@@ -50,11 +50,12 @@ impl ValidatedCluster {
 pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Services {
     let given = &spec.services;
     if given.high_availability.is_some() && spec.interface.profile().forwarding_port.is_none() {
-        errors.push(Invalid::OtherInterface {
-            field: "spec.services.highAvailability",
-            needs: Interface::Etcd,
-            given: spec.interface,
-        });
+        let field = "spec.services.highAvailability";
+        errors.push(Invalid::other_interface(
+            field,
+            Interface::Etcd,
+            spec.interface,
+        ));
     }
     let sources = spec.network_policy.clients_from.iter();
     let blocks = sources.filter_map(|source| source.cidr.as_ref());

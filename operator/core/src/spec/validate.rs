@@ -225,7 +225,10 @@ impl Validator {
             let minutes = given.duration_minutes.into();
             match Window::new(&given.schedule, &given.time_zone, minutes) {
                 Ok(window) => windows.push(window),
-                Err(problem) => self.0.push(Invalid::Window { at, problem }),
+                Err(problem) => {
+                    let message = format!("spec.maintenance.windows[{at}].{problem}");
+                    self.0.push(Invalid::Other(message));
+                }
             }
         }
         Policy {
@@ -254,9 +257,8 @@ impl Validator {
             && !name.ends_with('-')
             && name.len() <= names::CLUSTER_NAME_LENGTH_MAX;
         if !valid {
-            self.0.push(Invalid::Name {
-                given: name.to_owned(),
-            });
+            let max = names::CLUSTER_NAME_LENGTH_MAX;
+            self.0.push(Invalid::name("metadata.name", max, name));
         }
     }
 

@@ -12,7 +12,7 @@ use standby_operator_core::resources::endpoint_slice::{self, Family, Target};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::resources::{meta, network_policy, pdb, pki, pod, pvc, secret, view};
 use standby_operator_core::spec::validate::{
-    Invalid, Settings, ValidatedCluster, validate, validate_for_failover,
+    Settings, ValidatedCluster, validate, validate_for_failover,
 };
 
 use crate::support::assert_snapshot;
@@ -466,34 +466,16 @@ fn validation_reports_all_errors_at_once() {
         }),
     );
     let invalid = validate(&cluster, &settings(), None).expect_err("the spec is invalid");
-    let kinds: Vec<bool> = [
-        invalid
-            .0
-            .iter()
-            .any(|one| matches!(one, Invalid::Name { .. })),
-        invalid
-            .0
-            .iter()
-            .any(|one| matches!(one, Invalid::SingleStrict)),
-        invalid.0.iter().any(|one| {
-            matches!(
-                one,
-                Invalid::Form {
-                    field: "spec.storage.size",
-                    ..
-                }
-            )
-        }),
-        invalid
-            .0
-            .iter()
-            .any(|one| matches!(one, Invalid::Reserved { .. })),
-        invalid
-            .0
-            .iter()
-            .any(|one| matches!(one, Invalid::Resources { .. })),
-    ]
-    .into();
-    assert_eq!(kinds, [true; 5], "{invalid}");
+    for start in [
+        "metadata.name must start with a letter",
+        "spec.instances: 1 needs spec.durability: Available",
+        "spec.storage.size must be a quantity",
+        "spec.podMetadata.labels: \"standby.dev/role\" is set by the operator",
+        "spec.resources: requests.cpu (1600m) must be at most limits.cpu (1.5)",
+    ] {
+        let mut messages = invalid.0.iter().map(ToString::to_string);
+        let is_reported = messages.any(|message| message.starts_with(start));
+        assert!(is_reported, "{start} is missing from: {invalid}");
+    }
     assert_eq!(invalid.0.len(), 5, "{invalid}");
 }

@@ -96,7 +96,7 @@ fn schedule_flags(pack: &ZeoPack, errors: &mut Vec<Invalid>) -> Vec<String> {
         return Vec::new();
     };
     if let Err(problem) = parse_occurring(schedule) {
-        errors.push(Invalid::PackSchedule { problem });
+        errors.push(Invalid::Other(format!("spec.zeo.pack.{problem}")));
     }
     if errors.len() > known_errors {
         return Vec::new();
