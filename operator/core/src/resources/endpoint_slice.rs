@@ -122,7 +122,9 @@ pub fn read(
     let readable = || targets.iter().filter(|target| target.readable);
     let is_eligible = |target: &Target| match target.role {
         NodeRole::Replica => true,
-        NodeRole::Synchronous => access == Access::Read || cluster.read_only_from_synchronous,
+        NodeRole::Synchronous => {
+            access == Access::Read || cluster.services.read_only_from_synchronous
+        }
         NodeRole::Primary => access == Access::Read,
     };
     let none_eligible = !readable().any(is_eligible);

@@ -59,7 +59,7 @@ pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
         Access::Read => cluster.services.read.clone(),
     };
     let name = name(&cluster.prefix(), access);
-    from_template(cluster, name, template, port, port)
+    from_template(cluster, name, template.unwrap_or_default(), port, port)
 }
 
 /// The Service `NAME-ha`, if the interface forwards. It has the usual client port.
@@ -70,6 +70,7 @@ pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
     let target_port = profile.forwarding_port?;
     let name = addresses::forwarding_service_name(&cluster.name);
     let template = cluster.services.high_availability.clone();
+    let template = template.unwrap_or_default();
     Some(from_template(cluster, name, template, port, target_port))
 }
 

@@ -1,24 +1,11 @@
 //! Validates the Services, and decides which clients may reach them.
 
-use standby_api::{Client, Interface, NetworkSource, ServiceTemplate, StandbyClusterSpec};
+use standby_api::{Client, Interface, NetworkSource, ServiceOptions, StandbyClusterSpec};
 
 use super::invalid::Invalid;
 use super::metadata::check_reserved;
 use super::sites::is_cidr;
 use super::validated::ValidatedCluster;
-
-/// The settings of each Service.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Services {
-    /// `NAME-rw`.
-    pub read_write: ServiceTemplate,
-    /// `NAME-ro`, or a group's `NAME-GROUP-ro`.
-    pub read_only: ServiceTemplate,
-    /// `NAME-r`.
-    pub read: ServiceTemplate,
-    /// `NAME-ha`.
-    pub high_availability: ServiceTemplate,
-}
 
 impl ValidatedCluster {
     /// The sources that the `NetworkPolicy` admits as clients. An empty list admits all, which is
@@ -47,7 +34,7 @@ impl ValidatedCluster {
     }
 }
 
-pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Services {
+pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> ServiceOptions {
     let given = &spec.services;
     if given.high_availability.is_some() && spec.interface.profile().forwarding_port.is_none() {
         let field = "spec.services.highAvailability";
@@ -60,31 +47,19 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
     let sources = spec.network_policy.clients_from.iter();
     let blocks = sources.filter_map(|source| source.cidr.as_ref());
     check_cidrs(errors, "spec.networkPolicy.clientsFrom[].cidr", blocks);
-    let mut check = |name: &str, labels_field, given: Option<&ServiceTemplate>| {
-        let template = given.cloned().unwrap_or_default();
-        check_reserved(errors, labels_field, &template.labels);
+    for (name, template) in [
+        ("readWrite", &given.read_write),
+        ("readOnly", &given.read_only),
+        ("read", &given.read),
+        ("highAvailability", &given.high_availability),
+    ] {
+        let Some(template) = template else { continue };
+        let field = format!("spec.services.{name}.labels");
+        check_reserved(errors, &field, &template.labels);
         let field = format!("spec.services.{name}.loadBalancerSourceRanges");
         check_cidrs(errors, &field, template.load_balancer_source_ranges.iter());
-        template
-    };
-    Services {
-        read_write: check(
-            "readWrite",
-            "spec.services.readWrite.labels",
-            given.read_write.as_ref(),
-        ),
-        read_only: check(
-            "readOnly",
-            "spec.services.readOnly.labels",
-            given.read_only.as_ref(),
-        ),
-        read: check("read", "spec.services.read.labels", given.read.as_ref()),
-        high_availability: check(
-            "highAvailability",
-            "spec.services.highAvailability.labels",
-            given.high_availability.as_ref(),
-        ),
     }
+    given.clone()
 }
 
 fn check_cidrs<'a>(

@@ -166,7 +166,6 @@ impl Validator {
             failover_mode: spec.failover.mode,
             default_requests: settings.default_requests.clone(),
             service_delay: settings.service_delay,
-            read_only_from_synchronous: spec.services.read_only_from_synchronous,
             network_policy: Some(spec.network_policy.clone()).filter(|policy| policy.enabled),
             history: PodHistory::default(),
             hibernated: spec.hibernated,

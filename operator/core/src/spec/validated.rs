@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::profile::Profile;
-use standby_api::{Durability, FailoverMode, Interface, Metadata, NetworkPolicyOptions, Resources};
+use standby_api::{
+    Durability, FailoverMode, Interface, Metadata, NetworkPolicyOptions, Resources, ServiceOptions,
+};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
@@ -17,7 +19,6 @@ use super::pod_settings::PodSettings;
 use super::policy::Policy;
 use super::relay::Relay;
 use super::scrub::ScrubSettings;
-use super::services::Services;
 use super::sites::Sites;
 use super::users::Users;
 
@@ -159,12 +160,10 @@ pub struct ValidatedCluster {
     pub certificates: Certificates,
     /// `spec.etcd.users`, if that is set.
     pub users: Option<Arc<Users>>,
-    /// Whether the read-only Service may route to the synchronous standby.
-    pub read_only_from_synchronous: bool,
     /// The labels and annotations of every object. They are not part of the pod hash.
     pub inherited: Metadata,
-    /// The type and metadata of the Services.
-    pub services: Services,
+    /// The type, metadata and routing of the Services.
+    pub services: ServiceOptions,
     /// The per-host relay, if the spec asks for it.
     pub relay: Option<Box<Relay>>,
     /// The settings of the `NetworkPolicy`, or `None` if it is disabled.

@@ -110,8 +110,9 @@ async fn caches_become_ready_without_permission_to_list_services_or_daemon_sets(
 #[tokio::test(start_paused = true)]
 async fn service_matches_unless_a_managed_field_changed() {
     let mut cluster = cluster();
-    cluster.services.read_write.type_ = standby_api::ServiceType::NodePort;
-    cluster.services.read_write.node_port = Some(32_379);
+    let template = cluster.services.read_write.get_or_insert_default();
+    template.type_ = standby_api::ServiceType::NodePort;
+    template.node_port = Some(32_379);
     let [rw, ro, r] = Access::ALL.map(|access| service::service(&cluster, access));
     let mut used = json!(rw);
     let mut altered = json!(ro);
