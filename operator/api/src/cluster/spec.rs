@@ -14,7 +14,7 @@
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     Deletion, Durability, EtcdOptions, Failover, ImagePullPolicy, Interface, Maintenance, Metadata,
@@ -272,49 +272,14 @@ pub struct StandbyClusterSpec {
 impl StandbyClusterSpec {
     /// A placeholder for a spec that cannot be parsed: all defaults, except that volumes are
     /// retained. Do not build resources from it.
+    ///
+    /// # Panics
+    ///
+    /// If a field other than `storage.size` has no default.
     #[must_use]
     pub fn for_unread() -> Self {
-        let mut storage = Storage::new(Quantity("1Gi".into()));
-        storage.deletion_policy = Deletion::Retain;
-        Self::new(storage)
-    }
-
-    /// A spec with this storage and the API's defaults.
-    #[must_use]
-    pub fn new(storage: Storage) -> Self {
-        Self {
-            interface: Interface::default(),
-            instances: instances_default(),
-            synchronous_standbys: synchronous_standbys_default(),
-            durability: Durability::default(),
-            reads: Reads::default(),
-            failover: Failover::default(),
-            maintenance: Maintenance::default(),
-            hibernated: false,
-            deletion_protection: false,
-            format_level: None,
-            storage,
-            scrub: Scrub::default(),
-            resources: resources_default(),
-            tls: Tls::default(),
-            placement: Placement::default(),
-            replica_groups: Vec::new(),
-            feed: None,
-            replica_of: None,
-            backup: None,
-            bootstrap: None,
-            services: ServiceOptions::default(),
-            relay: None,
-            network_policy: NetworkPolicyOptions::default(),
-            image: None,
-            image_pull_policy: None,
-            image_pull_secrets: Vec::new(),
-            inherited_metadata: None,
-            pod_metadata: Metadata::default(),
-            pod_template: None,
-            etcd: EtcdOptions::default(),
-            zeo: None,
-        }
+        let manifest = json!({"storage": {"size": "1Gi", "deletionPolicy": "Retain"}});
+        serde_json::from_value(manifest).expect("every other field has a default")
     }
 }
 
@@ -356,20 +321,6 @@ pub struct Storage {
     /// only if no autoscaler removes those hosts once they are idle, because the data goes with them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernate_on_local_disks: bool,
-}
-
-impl Storage {
-    /// Volumes of this size in the default storage class.
-    #[must_use]
-    pub fn new(size: Quantity) -> Self {
-        Self {
-            size,
-            max_size: None,
-            storage_class_name: None,
-            deletion_policy: Deletion::default(),
-            hibernate_on_local_disks: false,
-        }
-    }
 }
 
 /// There is no CPU limit, because a throttled node delays every write. The request lets three nodes

@@ -1,15 +1,13 @@
 //! The Rust type of the spec agrees with manifests.
 
-use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{from_value, json};
-use standby_api::{StandbyClusterSpec, Storage};
+use standby_api::StandbyClusterSpec;
 
 #[test]
-fn the_constructor_gives_the_defaults_of_a_minimal_manifest() {
-    let spec = StandbyClusterSpec::new(Storage::new(Quantity("2Gi".into())));
+fn the_placeholder_has_the_defaults_of_a_minimal_manifest() {
     assert_eq!(
-        spec,
-        from_value(json!({"storage": {"size": "2Gi"}})).unwrap()
+        StandbyClusterSpec::for_unread(),
+        from_value(json!({"storage": {"size": "1Gi"}})).unwrap()
     );
 }
 
