@@ -137,14 +137,3 @@ pub struct RestoreFallback {
     #[schemars(length(max = 2048))]
     pub location: String,
 }
-
-impl RestoreFallback {
-    /// Records that `location` had no archive for the PVC with the UID `pvc_uid`.
-    #[must_use]
-    pub fn new(pvc_uid: impl Into<String>, location: impl Into<String>) -> Self {
-        Self {
-            pvc_uid: pvc_uid.into(),
-            location: location.into(),
-        }
-    }
-}

@@ -216,15 +216,3 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_latency_micros: Option<i64>,
 }
-
-impl NodeStatus {
-    /// A node that is neither healthy nor promotable, and of which nothing else is known.
-    #[must_use]
-    pub fn new(name: impl Into<String>, role: NodeRole) -> Self {
-        Self {
-            name: name.into(),
-            role,
-            ..Self::default()
-        }
-    }
-}

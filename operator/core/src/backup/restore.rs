@@ -38,7 +38,10 @@ impl<'a> Inputs<'a> {
     /// The record that the spec's store has no archive for the PVC with this UID, if that is known.
     fn fallback(self, uid: &str, pod: Option<&TaskPod>) -> Option<Box<RestoreFallback>> {
         let archive = self.cluster.backups.archive_to_restore()?;
-        let record = RestoreFallback::new(uid, backup::location(self.cluster, &archive.store));
+        let record = RestoreFallback {
+            pvc_uid: uid.to_owned(),
+            location: backup::location(self.cluster, &archive.store),
+        };
         // A pod that was built from an earlier spec may have listed another location.
         let has_found_none = |pod: &TaskPod| {
             let wanted = backup::restore_if_present(self.cluster, archive, uid);

@@ -51,33 +51,37 @@ fn row(inputs: Inputs<'_>, name: &str, facts: &NodeFacts) -> NodeStatus {
         .and_then(|row| row.since.clone());
     let report = facts.report.as_ref();
     let pod = facts.pod.as_ref();
-    let mut row = NodeStatus::new(name, role_in(observation.view(), name));
-    row.volume = report.map(|report| report.node.volume.0.clone());
-    row.host = pod.and_then(|pod| pod.host.clone());
-    row.zone = pod.and_then(|pod| pod.zone.clone());
-    row.applied_index = report.map(|report| saturating_i64(report.applied.0));
     // The next operator must know what may be lost. So an unreachable node's commit index is kept,
     // and that of a rolled-back or emptied node falls only once a primary serves.
     let reported = report.map(|report| saturating_i64(report.commit.0));
     let stored = previous.and_then(|row| row.commit_index);
-    row.commit_index = if observation.live_reports().any(|report| report.serving) {
+    let commit_index = if observation.live_reports().any(|report| report.serving) {
         reported.or(stored)
     } else {
         reported.max(stored)
     };
-    row.lag = report
+    let lag = report
         .zip(observation.live_primary())
         .map(|(report, primary)| saturating_i64(primary.commit.0.saturating_sub(report.applied.0)));
-    row.healthy = healthy;
-    row.reason = truncate_text(&reason);
-    row.since = unchanged_since.or(Some(Time(inputs.moment.wall)));
-    row.promotable = verdict.is_some_and(|verdict| verdict.promotable);
-    row.promotable_reason = truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why));
-    row.has_holes = observation.has_holes(name);
-    row.slow_latency_micros = slow.map(|node| saturating_i64(node.latency.0));
     let peers = slow.into_iter().flat_map(|node| &node.peers);
-    row.peer_latency_micros = peers.map(|(_, latency)| saturating_i64(latency.0)).min();
-    row
+    NodeStatus {
+        name: name.to_owned(),
+        role: role_in(observation.view(), name),
+        volume: report.map(|report| report.node.volume.0.clone()),
+        host: pod.and_then(|pod| pod.host.clone()),
+        zone: pod.and_then(|pod| pod.zone.clone()),
+        applied_index: report.map(|report| saturating_i64(report.applied.0)),
+        commit_index,
+        lag,
+        healthy,
+        reason: truncate_text(&reason),
+        since: unchanged_since.or(Some(Time(inputs.moment.wall))),
+        promotable: verdict.is_some_and(|verdict| verdict.promotable),
+        promotable_reason: truncate_text(verdict.map_or("not evaluated", |verdict| &verdict.why)),
+        has_holes: observation.has_holes(name),
+        slow_latency_micros: slow.map(|node| saturating_i64(node.latency.0)),
+        peer_latency_micros: peers.map(|(_, latency)| saturating_i64(latency.0)).min(),
+    }
 }
 
 /// The problems of `SlowNodes`.

@@ -184,7 +184,10 @@ fn bootstrap_wins() {
         let mut world = new_cluster_with(json!({"backup": backup, "bootstrap": bootstrap}));
         // Release 0.9.0 has looked for an archive first, and found none.
         let status = world.resource.status.insert(world.status.clone());
-        status.restore_fallback = Some(Box::new(RestoreFallback::new("pvc-1", LOCATION)));
+        status.restore_fallback = Some(Box::new(RestoreFallback {
+            pvc_uid: "pvc-1".into(),
+            location: LOCATION.into(),
+        }));
         world.pass();
         let arguments = world.restore_arguments();
         assert!(arguments.contains(flag), "{arguments}");

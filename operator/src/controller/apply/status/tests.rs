@@ -24,9 +24,12 @@ async fn write_to(undeclared: fn(&str) -> Option<&'static str>) -> Result<Receip
         ..Default::default()
     };
     for name in ["db-1", "db-2"] {
-        let mut row = NodeStatus::new(name, NodeRole::Replica);
-        row.has_holes = true;
-        status.nodes.push(row);
+        status.nodes.push(NodeStatus {
+            name: name.into(),
+            role: NodeRole::Replica,
+            has_holes: true,
+            ..NodeStatus::default()
+        });
     }
     write(
         &context_of(client, context().0.caches),
