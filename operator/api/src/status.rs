@@ -17,28 +17,20 @@ use serde::{Deserialize, Serialize};
 pub use self::cluster::{CommittedStatus, NodeStatus, StandbyClusterStatus};
 pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 
-/// A node's role in a view.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum NodeRole {
-    /// Accepts writes.
-    Primary,
-    /// Has every acknowledged write.
-    Synchronous,
-    /// Replicates asynchronously.
-    #[default]
-    Replica,
-}
-
-impl NodeRole {
-    /// The value of the `standby.dev/role` label.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Primary => "primary",
-            Self::Synchronous => "synchronous",
-            Self::Replica => "replica",
-        }
+// The strings are the values of the `standby.dev/role` label. The roles are ordered from the one that
+// writes depend on most.
+string_enum! {
+    /// A node's role in a view.
+    #[derive(Default, Serialize, Deserialize, JsonSchema)]
+    #[serde(rename_all = "lowercase")]
+    NodeRole {
+        /// Accepts writes.
+        Primary = "primary",
+        /// Has every acknowledged write.
+        Synchronous = "synchronous",
+        /// Replicates asynchronously.
+        #[default]
+        Replica = "replica",
     }
 }
 

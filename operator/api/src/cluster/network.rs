@@ -128,28 +128,19 @@ pub struct ServiceTemplate {
     pub load_balancer_source_ranges: Vec<String>,
 }
 
-/// The type of a Service.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum ServiceType {
-    /// Reachable only inside the Kubernetes cluster, or through a gateway.
-    #[default]
-    #[serde(rename = "ClusterIP")]
-    ClusterIp,
-    /// Reachable on a port of every host.
-    NodePort,
-    /// Reachable through a load balancer.
-    LoadBalancer,
-}
-
-impl ServiceType {
-    /// The value of a Service's `spec.type`.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::ClusterIp => "ClusterIP",
-            Self::NodePort => "NodePort",
-            Self::LoadBalancer => "LoadBalancer",
-        }
+// The strings are the values of a Service's `spec.type`.
+string_enum! {
+    /// The type of a Service.
+    #[derive(Default, Serialize, Deserialize, JsonSchema)]
+    ServiceType {
+        /// Reachable only inside the Kubernetes cluster, or through a gateway.
+        #[default]
+        #[serde(rename = "ClusterIP")]
+        ClusterIp = "ClusterIP",
+        /// Reachable on a port of every host.
+        NodePort = "NodePort",
+        /// Reachable through a load balancer.
+        LoadBalancer = "LoadBalancer",
     }
 }
 

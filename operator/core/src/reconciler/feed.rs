@@ -1,8 +1,8 @@
 //! Each node's part in the feed: whether it opens its feed port, and where it replicates from.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use standby_api::NodeRole;
 use standby_api::site::FeedSite;
 use standby_core::Position;
 
@@ -127,18 +127,13 @@ fn home_sources(observation: &Observation) -> Vec<Source> {
         })
         .collect();
     sources.sort_by_key(|Source { name, .. }| {
-        let role = match role_in(observation.view(), name) {
-            NodeRole::Replica => 0,
-            NodeRole::Synchronous => 1,
-            NodeRole::Primary => 2,
-        };
         (
             observation
                 .any_node(name)
                 .is_some_and(NodeFacts::is_damaged),
             observation.has_holes(name),
             observation.is_fenced(name),
-            role,
+            Reverse(role_in(observation.view(), name)),
         )
     });
     sources

@@ -1,5 +1,7 @@
 //! Derives a site's role from its view object, and the endpoints of the Services that depend on it.
 
+use std::cmp::Reverse;
+
 use standby_api::site::SiteRole;
 use standby_api::{NodeRole, StandbyClusterStatus};
 
@@ -102,8 +104,8 @@ struct Rank {
     /// It receives no new entries.
     cut_off: bool,
     has_holes: bool,
-    /// Feeding it costs the writers: 0 for a replica, 1 for the standby, 2 for the primary.
-    busy: u8,
+    /// Feeding it costs the writers: least for a replica, most for the primary.
+    busy: Reverse<NodeRole>,
 }
 
 /// The rank of a node without a live report, or `None` if Kubernetes does not call it ready.
@@ -132,11 +134,7 @@ fn rank_at_home(observation: &Observation, name: &str, facts: &NodeFacts) -> Opt
         unreachable: false,
         cut_off: role != NodeRole::Primary && (!is_linked || is_behind),
         has_holes: report.has_holes,
-        busy: match role {
-            NodeRole::Replica => 0,
-            NodeRole::Synchronous => 1,
-            NodeRole::Primary => 2,
-        },
+        busy: Reverse(role),
     })
 }
 

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use standby_api::{Interface, NodeRole};
+use standby_api::Interface;
 
 use super::availability::check_others_stable;
 use crate::limits::VOLUME_HEADROOM_BYTES;
@@ -28,12 +28,10 @@ pub(crate) fn in_replacement_order(
     let mut names: Vec<&str> = all.map(String::as_str).filter(is_due).collect();
     names.sort_by_key(|name| {
         let facts = observation.any_node(name);
-        let role = role_in(observation.view(), name);
         (
             !observation.wanted(name),
             Reverse(facts.is_some_and(NodeFacts::is_losing_volume)),
-            role == NodeRole::Primary,
-            role == NodeRole::Synchronous,
+            Reverse(role_in(observation.view(), name)),
             // The others would wait for a node that does not start in its class.
             facts.is_some_and(|facts| facts.live().is_some()),
         )
