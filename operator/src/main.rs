@@ -54,7 +54,7 @@ fn main() -> anyhow::Result<()> {
     let flags = Flags::parse();
     init_logging(&flags)?;
     nodes::containment::abort_on_other_panics();
-    flags.lease_times().check()?;
+    flags.lease_times().check().map_err(anyhow::Error::msg)?;
     raise_file_limit();
     // With huge pages at `always`, each of the allocator's arenas would take 4 MiB.
     #[cfg(target_os = "linux")]

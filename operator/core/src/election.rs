@@ -47,34 +47,10 @@ impl Default for LeaseTimes {
     }
 }
 
-/// An invalid combination of lease times.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LeaseTimesError {
-    /// A time is zero, which would cause a busy loop.
-    #[error("--{flag} is 0: it must be 1 or more")]
-    Zero {
-        /// The name of the flag.
-        flag: &'static str,
-    },
-    /// The holder would not have time to step down.
-    #[error(
-        "--lease-renew-every-ms {renew} must be below --lease-renew-deadline-ms {deadline}, and that below \
-         --lease-duration-ms {duration}"
-    )]
-    Order {
-        /// The renewal interval, in milliseconds.
-        renew: u64,
-        /// The renewal deadline, in milliseconds.
-        deadline: u64,
-        /// The lease duration, in milliseconds.
-        duration: u64,
-    },
-}
-
 impl LeaseTimes {
     /// Checks that the holder can step down before another replica takes over, and that there is a
     /// pause between API requests.
-    pub fn check(&self) -> Result<(), LeaseTimesError> {
+    pub fn check(&self) -> Result<(), String> {
         for (flag, time) in [
             ("lease-duration-ms", self.duration),
             ("lease-renew-deadline-ms", self.renew_deadline),
@@ -82,17 +58,19 @@ impl LeaseTimes {
             ("lease-retry-every-ms", self.retry_every),
         ] {
             if time.as_millis() == 0 {
-                return Err(LeaseTimesError::Zero { flag });
+                return Err(format!("--{flag} is 0: it must be 1 or more"));
             }
         }
         if self.renew_every < self.renew_deadline && self.renew_deadline < self.duration {
             return Ok(());
         }
-        Err(LeaseTimesError::Order {
-            renew: self.renew_every.as_millis(),
-            deadline: self.renew_deadline.as_millis(),
-            duration: self.duration.as_millis(),
-        })
+        Err(format!(
+            "--lease-renew-every-ms {} must be below --lease-renew-deadline-ms {}, and that below \
+             --lease-duration-ms {}",
+            self.renew_every.as_millis(),
+            self.renew_deadline.as_millis(),
+            self.duration.as_millis(),
+        ))
     }
 }
 

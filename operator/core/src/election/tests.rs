@@ -138,7 +138,7 @@ fn a_renew_deadline_not_below_the_duration_is_rejected() {
     };
     let error = times.check().expect_err("the deadline equals the duration");
     assert_eq!(
-        error.to_string(),
+        error,
         "--lease-renew-every-ms 1000 must be below --lease-renew-deadline-ms 3000, and that below \
              --lease-duration-ms 3000"
     );
@@ -151,10 +151,7 @@ fn a_zero_time_is_rejected_with_its_flag_name() {
         ..LeaseTimes::default()
     };
     let error = times.check().expect_err("zero would cause a busy loop");
-    assert_eq!(
-        error.to_string(),
-        "--lease-retry-every-ms is 0: it must be 1 or more"
-    );
+    assert_eq!(error, "--lease-retry-every-ms is 0: it must be 1 or more");
 }
 
 /// A leader that last renewed at 0, and was suspended at its deadline.
