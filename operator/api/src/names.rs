@@ -168,3 +168,13 @@ pub const CONDITION_SERVICE_REFUSED: &str = "ServiceRefused";
 pub const CONDITION_SLOW_NODES: &str = "SlowNodes";
 /// Condition: a copy is damaged, or two copies differ. Absent otherwise.
 pub const CONDITION_DATA_DAMAGED: &str = "DataDamaged";
+
+/// Whether `name` can be a part of the names of pods and Services, and has at most `max` characters.
+#[must_use]
+pub fn is_valid(name: &str, max: usize) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    name.starts_with(|first: char| first.is_ascii_lowercase())
+        && name.bytes().all(is_allowed)
+        && !name.ends_with('-')
+        && name.len() <= max
+}

@@ -56,12 +56,7 @@ pub fn site_secret_name(cluster: &str, site: &str) -> String {
 /// Whether `name` is valid as the name of a site.
 #[must_use]
 pub fn is_site_name(name: &str) -> bool {
-    name.len() <= SITE_NAME_LENGTH_MAX
-        && name.starts_with(|first: char| first.is_ascii_lowercase())
-        && !name.ends_with('-')
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
+    crate::names::is_valid(name, SITE_NAME_LENGTH_MAX)
 }
 
 /// Whether `text` is `HOST:PORT`, with brackets around an IPv6 address.

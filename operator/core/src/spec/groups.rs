@@ -22,11 +22,7 @@ pub fn prefix(cluster: &str, group: &str) -> String {
 }
 
 fn is_valid_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    name.starts_with(|first: char| first.is_ascii_lowercase())
-        && name.bytes().all(is_allowed)
-        && !name.ends_with('-')
-        && name.len() <= names::GROUP_NAME_LENGTH_MAX
+    names::is_valid(name, names::GROUP_NAME_LENGTH_MAX)
 }
 
 /// Checks the names and the totals, and returns the groups that have a usable name.

@@ -250,13 +250,8 @@ impl Validator {
     }
 
     fn name(&mut self, name: &str) {
-        let mut bytes = name.bytes();
-        let valid = bytes.next().is_none_or(|first| first.is_ascii_lowercase())
-            && bytes.all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-')
-            && !name.ends_with('-')
-            && name.len() <= names::CLUSTER_NAME_LENGTH_MAX;
-        if !valid {
-            let max = names::CLUSTER_NAME_LENGTH_MAX;
+        let max = names::CLUSTER_NAME_LENGTH_MAX;
+        if !name.is_empty() && !names::is_valid(name, max) {
             self.0.push(Invalid::name("metadata.name", max, name));
         }
     }
