@@ -1,7 +1,5 @@
 //! Finds the Secrets and `ConfigMap`s without which the kubelet does not start a pod.
 
-use std::fmt;
-
 use k8s_openapi::api::core::v1::{Container, KeyToPath, PodSpec, Volume};
 
 /// The kind of a referenced object.
@@ -11,12 +9,6 @@ pub enum Kind {
     Secret,
     /// A `ConfigMap`.
     ConfigMap,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, f)
-    }
 }
 
 /// An object in the pod's namespace that the pod needs.

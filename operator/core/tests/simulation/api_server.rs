@@ -187,7 +187,7 @@ impl Sim {
         let (field, Reference { kind, name, .. }) =
             references.find(|(_, object)| self.missing_secrets.contains(object.name))?;
         Some(format!(
-            "{field}: {kind} {name} does not exist, so new pods cannot start"
+            "{field}: {kind:?} {name} does not exist, so new pods cannot start"
         ))
     }
 

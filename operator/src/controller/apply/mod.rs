@@ -112,7 +112,7 @@ replace it with the tool that did"
         why: String,
     },
     /// A Secret or `ConfigMap` that the spec names is missing or incomplete.
-    #[error("{field}: {kind} {name} {problem}, so new pods cannot start")]
+    #[error("{field}: {kind:?} {name} {problem}, so new pods cannot start")]
     UserObject {
         /// The field that names it.
         field: &'static str,
