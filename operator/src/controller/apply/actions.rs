@@ -269,10 +269,7 @@ async fn patch_pvc_metadata(
     let pvcs: Api<PersistentVolumeClaim> =
         Api::namespaced(context.client.clone(), &cluster.namespace);
     let patch = Patch::Merge(json!({"metadata": metadata}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
+    let params = PatchParams::apply(MANAGER);
     let what = format!("{verb} PVC {node}");
     match call_api(BACKGROUND, what, pvcs.patch_metadata(node, &params, &patch)).await {
         Err(error) if error.is_not_found() => Ok(()),
@@ -375,10 +372,7 @@ async fn label_pod(
     let pods: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.namespace);
     // Unlike server-side apply, a merge patch cannot recreate a deleted pod.
     let label = Patch::Merge(json!({"metadata": {"labels": {names::LABEL_ROLE: role}}}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER_ROLE.into()),
-        ..PatchParams::default()
-    };
+    let params = PatchParams::apply(MANAGER_ROLE);
     let call = pods.patch_metadata(node, &params, &label);
     ignore_gone(call_api(BACKGROUND, format!("label pod {node}"), call).await)
 }

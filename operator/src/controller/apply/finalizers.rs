@@ -144,10 +144,7 @@ async fn patch_finalizers<K: Object>(
         "resourceVersion": metadata.resource_version,
         "finalizers": rest,
     }}));
-    let params = PatchParams {
-        field_manager: Some(MANAGER_FINALIZER.into()),
-        ..PatchParams::default()
-    };
+    let params = PatchParams::apply(MANAGER_FINALIZER);
     let call = api.patch_metadata(&key.name, &params, &patch);
     call_api(BACKGROUND, format!("release {}", key.name), call)
         .await

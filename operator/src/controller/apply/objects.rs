@@ -251,10 +251,7 @@ pub(super) async fn merge<K: Object>(
     name: &str,
     patch: Value,
 ) -> Result<(), ApiError> {
-    let params = PatchParams {
-        field_manager: Some(MANAGER.into()),
-        ..PatchParams::default()
-    };
+    let params = PatchParams::apply(MANAGER);
     let api: Api<K> = Api::namespaced(context.client.clone(), &cluster.namespace);
     let (kind, patch) = (K::kind(&()), Patch::Merge(patch));
     let call = api.patch_metadata(name, &params, &patch);
