@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
     PersistentVolumeClaimTemplate, Pod, PodSpec, Probe, ResourceRequirements, ServiceAccount,
     Volume,
 };
-use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicySpec};
+use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
 use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store};
@@ -316,21 +316,13 @@ fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
 #[must_use]
 pub fn policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     let has_egress = cluster.network_policy.as_ref()?.egress;
-    let mut policy_types = vec!["Ingress".to_owned()];
-    policy_types.extend(has_egress.then(|| "Egress".to_owned()));
-    let selected = meta::task_selector_labels(&cluster.name);
+    let egress = has_egress.then(|| vec![NetworkPolicyEgressRule::default()]);
+    let selector = network_policy::matching(meta::task_selector_labels(&cluster.name));
     let operator = Some(vec![network_policy::operator(cluster)]);
+    let ingress = vec![network_policy::allow([limits::PORT_CONTROL], operator)];
     Some(NetworkPolicy {
         metadata: meta::owned(cluster, policy_name(&cluster.name), labels(cluster)),
-        spec: Some(NetworkPolicySpec {
-            pod_selector: Some(network_policy::matching(selected)),
-            policy_types: Some(policy_types),
-            ingress: Some(vec![network_policy::allow(
-                [limits::PORT_CONTROL],
-                operator,
-            )]),
-            egress: has_egress.then(|| vec![NetworkPolicyEgressRule::default()]),
-        }),
+        spec: Some(network_policy::spec(selector, ingress, egress)),
     })
 }
 

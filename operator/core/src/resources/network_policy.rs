@@ -62,16 +62,10 @@ pub fn network_policy(cluster: &ValidatedCluster) -> Option<NetworkPolicy> {
     ];
     // Any egress rule denies all other egress, which a sidecar may need.
     let egress = options.egress.then(|| egress(cluster));
-    let mut policy_types = vec!["Ingress".to_owned()];
-    policy_types.extend(egress.is_some().then(|| "Egress".to_owned()));
+    let ingress = rules.into_iter().flatten().collect();
     Some(NetworkPolicy {
         metadata: meta::owned(cluster, cluster.prefix(), meta::labels(cluster)),
-        spec: Some(NetworkPolicySpec {
-            pod_selector: Some(meta::selector(cluster)),
-            policy_types: Some(policy_types),
-            ingress: Some(rules.into_iter().flatten().collect()),
-            egress,
-        }),
+        spec: Some(spec(meta::selector(cluster), ingress, egress)),
     })
 }
 
@@ -98,17 +92,28 @@ pub(super) fn relay_spec(cluster: &ValidatedCluster) -> Option<NetworkPolicySpec
         };
         vec![to_nodes, to_dns()]
     });
+    let relays = matching(meta::relay_selector_labels(&cluster.name));
+    let ingress = vec![
+        allow(relayed_ports(cluster), clients),
+        allow([limits::PORT_PROBE], Some(vec![any_pod()])),
+    ];
+    Some(spec(relays, ingress, egress))
+}
+
+/// A policy that restricts egress only if it has rules for it.
+pub(super) fn spec(
+    selector: LabelSelector,
+    ingress: Vec<NetworkPolicyIngressRule>,
+    egress: Option<Vec<NetworkPolicyEgressRule>>,
+) -> NetworkPolicySpec {
     let mut policy_types = vec!["Ingress".to_owned()];
     policy_types.extend(egress.is_some().then(|| "Egress".to_owned()));
-    Some(NetworkPolicySpec {
-        pod_selector: Some(matching(meta::relay_selector_labels(&cluster.name))),
+    NetworkPolicySpec {
+        pod_selector: Some(selector),
         policy_types: Some(policy_types),
-        ingress: Some(vec![
-            allow(relayed_ports(cluster), clients),
-            allow([limits::PORT_PROBE], Some(vec![any_pod()])),
-        ]),
+        ingress: Some(ingress),
         egress,
-    })
+    }
 }
 
 /// The client ports that both the nodes and the relays have.
