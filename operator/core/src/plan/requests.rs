@@ -13,6 +13,7 @@ use crate::model::{NodeReport, Observation, PhaseExt};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
+use crate::status::fields::saturating_i64;
 use crate::tracker::{Tracker, Writer};
 
 /// A request with its outcome.
@@ -258,9 +259,7 @@ fn accept_data_loss(
     approval: &DataLossApproval,
 ) -> Verdict {
     let observation = ctx.observation;
-    let next_epoch = i64::try_from(approval.epoch)
-        .unwrap_or(i64::MAX)
-        .saturating_add(1);
+    let next_epoch = saturating_i64(approval.epoch).saturating_add(1);
     if observation
         .losses
         .iter()
@@ -292,7 +291,7 @@ fn accept_recovery(
     approval: &RecoveryApproval,
 ) -> Verdict {
     let Some(ViewRecovery { highest, recovery }) = &situation.view_recovery else {
-        let epoch = i64::try_from(approval.epoch).unwrap_or(i64::MAX);
+        let epoch = saturating_i64(approval.epoch);
         let was_used = observation
             .losses
             .iter()

@@ -13,6 +13,7 @@ use super::switchover::check_target;
 use crate::limits;
 use crate::model::{NodeReport, Observation};
 use crate::spec::requests::{DataLossApproval, RecoveryApproval};
+use crate::status::fields::saturating_i64;
 
 /// A forced promotion that the administrator has approved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,8 +210,4 @@ pub(crate) fn recovery_record(
         why: approval.why.clone(),
         time: Time(ctx.observation.wall),
     }
-}
-
-pub(super) fn saturating_i64(number: u64) -> i64 {
-    i64::try_from(number).unwrap_or(i64::MAX)
 }

@@ -11,7 +11,7 @@ use standby_api::DataLoss;
 use standby_api::site::Token;
 use standby_core::{Epoch, Loss, NodeId, Position, View};
 
-use super::data_loss::{check_cluster, check_history_capacity, saturating_i64};
+use super::data_loss::{check_cluster, check_history_capacity};
 use super::groups::is_diverged;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::limits;
@@ -21,6 +21,7 @@ use crate::model::{
 };
 use crate::resources::view::loss_summary;
 use crate::spec::requests::SiteApproval;
+use crate::status::fields::saturating_i64;
 
 /// The run that the first view of a promoted site names. No process has it, so nobody leads until
 /// the next view names the restarted primary (V3).
