@@ -18,11 +18,8 @@ use crate::key::Key;
 
 /// The highest view seen per cluster. Clones share state.
 #[derive(Clone, Debug, Default)]
-pub struct ViewWatermarks(Arc<Mutex<Inner>>);
-
-#[derive(Debug, Default)]
-struct Inner {
-    views: HashMap<Key, View>,
+pub struct ViewWatermarks {
+    views: Arc<Mutex<HashMap<Key, View>>>,
     /// Where views are persisted across restarts, as `<namespace>/<cluster>.json`.
     directory: Option<PathBuf>,
 }
@@ -35,42 +32,39 @@ impl ViewWatermarks {
             warn!(folder = %directory.display(), %error, "failed to load the view watermarks");
             HashMap::new()
         });
-        Self(Arc::new(Mutex::new(Inner {
-            views,
+        Self {
+            views: Arc::new(Mutex::new(views)),
             directory: Some(directory.to_owned()),
-        })))
+        }
     }
 
     /// Raises the watermark to `view`. A view with a different cluster ID replaces the earlier
     /// cluster's.
     pub fn saw(&self, key: &Key, view: View) {
-        let mut all = self.0.lock();
-        let known = all.views.get(key);
-        if known.is_none_or(|known| view.supersedes(known)) {
-            all.persist(key, &view);
-            all.views.insert(key.clone(), view);
+        let mut views = self.views.lock();
+        if views.get(key).is_none_or(|known| view.supersedes(known)) {
+            self.persist(key, &view);
+            views.insert(key.clone(), view);
         }
     }
 
     /// The highest view seen for a cluster.
     #[must_use]
     pub fn highest(&self, key: &Key) -> Option<View> {
-        self.0.lock().views.get(key).cloned()
+        self.views.lock().get(key).cloned()
     }
 
     /// Removes the watermark of a deleted cluster.
     pub fn forget(&self, key: &Key) {
-        let mut all = self.0.lock();
-        all.views.remove(key);
-        if let Some(directory) = &all.directory {
+        let mut views = self.views.lock();
+        views.remove(key);
+        if let Some(directory) = &self.directory {
             // A leftover file is harmless: a later cluster with this name either has a different
             // ID, or adopts the retained volumes and continues above this view.
             let _ = fs::remove_file(file(directory, key));
         }
     }
-}
 
-impl Inner {
     /// Best effort, since the view is also in memory. The chart mounts a tmpfs here, so the write
     /// cannot block.
     fn persist(&self, key: &Key, view: &View) {
