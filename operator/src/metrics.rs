@@ -97,74 +97,67 @@ impl Metrics {
     /// Creates and registers all metrics.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
-        let is_leader = IntGauge::new(
-            "standby_operator_is_leader",
-            "1 while this replica is the leader",
-        )?;
-        let monitored_clusters = IntGauge::new(
-            "standby_operator_monitored_clusters",
-            "Clusters with a primary or standby on the leader's host that this follower is connected to",
-        )?;
-        let failovers = IntCounterVec::new(
-            Opts::new(
-                "standby_operator_failovers_total",
-                "Failovers and switchovers, by fault",
-            ),
-            &["fault"],
-        )?;
-        let views_recorded =
-            IntCounter::new("standby_operator_views_recorded_total", "Views recorded")?;
-        let reconcile_errors = IntCounterVec::new(
-            Opts::new(
-                "standby_operator_reconcile_errors_total",
-                "Failed reconcile steps",
-            ),
-            &["step"],
-        )?;
-        let failover_steps = HistogramVec::new(
-            HistogramOpts::new(
-                "standby_operator_failover_step_seconds",
-                "Time from the first sign of a failure to the completion of each failover step",
-            )
-            .buckets(STEP_BUCKETS_SECONDS.to_vec()),
-            &["step"],
-        )?;
-        let clusters = IntGaugeVec::new(
-            Opts::new(
-                "standby_operator_clusters",
-                "Number of clusters, by condition type and status",
-            ),
-            &["condition", "status"],
-        )?;
-        registry.register(Box::new(is_leader.clone()))?;
-        registry.register(Box::new(monitored_clusters.clone()))?;
-        registry.register(Box::new(failovers.clone()))?;
-        registry.register(Box::new(views_recorded.clone()))?;
-        registry.register(Box::new(reconcile_errors.clone()))?;
-        registry.register(Box::new(failover_steps.clone()))?;
-        registry.register(Box::new(clusters.clone()))?;
         registry.register(Box::new(CALLS.queued.clone()))?;
         registry.register(Box::new(CALLS.duration.clone()))?;
         #[cfg(target_os = "linux")]
         registry.register(Box::new(
             prometheus::process_collector::ProcessCollector::for_self(),
         ))?;
-        let per_cluster = Clusters::new()?;
-        registry.register(Box::new(per_cluster.clone()))?;
-        Ok(Self {
-            per_cluster,
+        let counters = |name, help, label| IntCounterVec::new(Opts::new(name, help), &[label]);
+        let metrics = Self {
+            is_leader: IntGauge::new(
+                "standby_operator_is_leader",
+                "1 while this replica is the leader",
+            )?,
+            monitored_clusters: IntGauge::new(
+                "standby_operator_monitored_clusters",
+                "Clusters with a primary or standby on the leader's host that this follower is connected to",
+            )?,
+            failovers: counters(
+                "standby_operator_failovers_total",
+                "Failovers and switchovers, by fault",
+                "fault",
+            )?,
+            views_recorded: IntCounter::new(
+                "standby_operator_views_recorded_total",
+                "Views recorded",
+            )?,
+            reconcile_errors: counters(
+                "standby_operator_reconcile_errors_total",
+                "Failed reconcile steps",
+                "step",
+            )?,
+            failover_steps: HistogramVec::new(
+                HistogramOpts::new(
+                    "standby_operator_failover_step_seconds",
+                    "Time from the first sign of a failure to the completion of each failover step",
+                )
+                .buckets(STEP_BUCKETS_SECONDS.to_vec()),
+                &["step"],
+            )?,
+            clusters: IntGaugeVec::new(
+                Opts::new(
+                    "standby_operator_clusters",
+                    "Number of clusters, by condition type and status",
+                ),
+                &["condition", "status"],
+            )?,
+            per_cluster: Clusters::new()?,
             groups: StatusMetrics::new(&registry, GROUPS, Some(|group| group.name.clone()))?,
             backups: StatusMetrics::new(&registry, BACKUPS, None)?,
             mirrors: StatusMetrics::new(&registry, MIRRORS, None)?,
             registry,
-            is_leader,
-            monitored_clusters,
-            failovers,
-            views_recorded,
-            reconcile_errors,
-            failover_steps,
-            clusters,
-        })
+        };
+        let registry = &metrics.registry;
+        registry.register(Box::new(metrics.is_leader.clone()))?;
+        registry.register(Box::new(metrics.monitored_clusters.clone()))?;
+        registry.register(Box::new(metrics.failovers.clone()))?;
+        registry.register(Box::new(metrics.views_recorded.clone()))?;
+        registry.register(Box::new(metrics.reconcile_errors.clone()))?;
+        registry.register(Box::new(metrics.failover_steps.clone()))?;
+        registry.register(Box::new(metrics.clusters.clone()))?;
+        registry.register(Box::new(metrics.per_cluster.clone()))?;
+        Ok(metrics)
     }
 
     /// Stops counting a cluster.
