@@ -11,17 +11,12 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A queue for each client `K`, which exists while a call is in it.
+#[derive(Default)]
 pub(crate) struct Queues<K> {
     by_client: Mutex<HashMap<K, Weak<Semaphore>>>,
 }
 
 impl<K: Eq + Hash> Queues<K> {
-    pub fn new() -> Self {
-        Self {
-            by_client: Mutex::default(),
-        }
-    }
-
     /// Waits for the place at the front of the queue of `client`. Returns `None` if it has `calls_max` calls.
     pub async fn reach_front(&self, client: K, calls_max: usize) -> Option<OwnedSemaphorePermit> {
         self.join(client, calls_max)?.acquire_owned().await.ok()

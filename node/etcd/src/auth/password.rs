@@ -66,7 +66,7 @@ impl Passwords {
         };
         Self {
             cost,
-            queues: Queues::new(),
+            queues: Queues::default(),
             workers: Arc::new(Semaphore::new((cpus / PASSWORD_CPU_DIVISOR).max(1))),
             verified: Arc::new(verified),
         }

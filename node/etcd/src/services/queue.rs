@@ -4,16 +4,15 @@
 //! All reads and writes go through the KV and Lease services with the caller's identity, so their
 //! permission checks apply. The watch hub only says when to read again.
 
-mod calls;
-
+use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Status};
 
-pub(super) use self::calls::Calls;
 use super::kv::KvService;
 use super::lease::LeaseService;
 use super::node::Node;
@@ -30,7 +29,14 @@ use crate::pb::etcdserverpb::{
     RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
 };
 use crate::pb::mvccpb::KeyValue;
+use crate::queues::Queues;
 use crate::watch::{ItemKind, WatchHub};
+
+/// Runs the calls for one waiter's key one at a time. Cheap to clone.
+///
+/// A client that times out retries with the same lease, and so the same key. The canceled call
+/// deletes that key, which must not happen after the retry has acquired the lock.
+pub(super) type Calls = Arc<Queues<Vec<u8>>>;
 
 /// The keys of one lock or election.
 #[derive(Clone, Debug)]
@@ -206,12 +212,13 @@ impl Caller {
     pub async fn acquire(self, calls: &Calls, mut waiter: Waiter) -> Result<Turn, Status> {
         waiter.lease = self.lease_or_new(waiter.lease).await?;
         let (mut sender, receiver) = oneshot::channel();
-        let calls = calls.clone();
+        let calls = Arc::clone(calls);
         // A task of its own, so that a canceled call cannot leave a key that blocks the others.
         tokio::spawn(async move {
-            let call = calls.register(waiter.queue.key_of(waiter.lease));
+            // A queue's name stays in memory after its last call, and a key may be large.
+            let name = digest(&SHA256, &waiter.queue.key_of(waiter.lease));
             let _exclusive = tokio::select! {
-                exclusive = call.exclusive() => exclusive,
+                exclusive = calls.reach_front(name.as_ref().to_vec(), usize::MAX) => exclusive,
                 () = sender.closed() => return,
             };
             self.serve(&waiter, sender).await;

@@ -58,7 +58,7 @@ impl WriteQueue {
         let share = memory_limit.unwrap_or(u64::MAX) / SLOWED_MEMORY_DIVISOR;
         Self {
             lanes: Mutex::default(),
-            connections: Queues::new(),
+            connections: Queues::default(),
             backlog: Semaphore::new(BACKLOG_BYTES),
             slowed_factor: BACKLOG_BYTES as u64 / share.min(64 << 20),
         }
