@@ -26,11 +26,10 @@ use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::services::auth::AuthService;
 use crate::services::cluster::ClusterService;
 use crate::services::diagnosis::DiagnosisService;
-use crate::services::election::ElectionService;
 use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
-use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
+use crate::services::queue::QueueService;
 use crate::services::watch::WatchService;
 
 type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
@@ -46,8 +45,8 @@ pub(super) struct Servers<H> {
     pub maintenance: MaintenanceServer<MaintenanceService>,
     pub cluster: ClusterServer<ClusterService>,
     pub auth: AuthServer<AuthService>,
-    pub lock: LockServer<LockService>,
-    pub election: ElectionServer<ElectionService>,
+    pub lock: LockServer<QueueService>,
+    pub election: ElectionServer<QueueService>,
     /// The HTTP endpoints of `usage` and `top`.
     pub diagnosis: DiagnosisService,
     /// The limits on the messages of the KV service.

@@ -32,13 +32,12 @@ use crate::pb::v3lockpb::lock_server::LockServer;
 use crate::services::auth::AuthService;
 use crate::services::cluster::ClusterService;
 use crate::services::diagnosis::DiagnosisService;
-use crate::services::election::ElectionService;
 use crate::services::forwarding::Forwarding;
 use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
-use crate::services::lock::LockService;
 use crate::services::maintenance::MaintenanceService;
 use crate::services::node::Node;
+use crate::services::queue::QueueService;
 use crate::services::watch::WatchService;
 use crate::watch::WatchHub;
 
@@ -217,9 +216,9 @@ impl EtcdServer {
                 .max_decoding_message_size(CLUSTER_REQUEST_BYTES_MAX),
             auth: AuthServer::new(AuthService::new(node.clone()))
                 .max_decoding_message_size(AUTH_REQUEST_BYTES_MAX),
-            lock: LockServer::new(LockService::new(node.clone(), self.hub.clone()))
+            lock: LockServer::new(QueueService::new(node.clone(), self.hub.clone()))
                 .max_decoding_message_size(limits.message_bytes()),
-            election: ElectionServer::new(ElectionService::new(node.clone(), self.hub.clone()))
+            election: ElectionServer::new(QueueService::new(node.clone(), self.hub.clone()))
                 .max_decoding_message_size(limits.message_bytes()),
             diagnosis: self.diagnosis.clone(),
             limits: limits.clone(),

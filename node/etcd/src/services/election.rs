@@ -6,33 +6,16 @@ use bytes::Bytes;
 use futures::Stream;
 use tonic::{Code, Request, Response, Status};
 
-use super::node::Node;
-use super::queue::{Caller, Calls, Queue, Ticket, Waiter, revision_of};
+use super::queue::{Caller, Queue, QueueService, Ticket, Waiter, revision_of};
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::v3electionpb::election_server::Election;
 use crate::pb::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use crate::watch::WatchHub;
 
 const NOT_LEADER: &str = "election: not leader";
 const NO_LEADER: &str = "election: no leader";
-
-/// v3electionpb.Election
-pub struct ElectionService {
-    node: Node,
-    hub: WatchHub,
-    calls: Calls,
-}
-
-impl ElectionService {
-    /// Creates the service for `node`. `hub` must be the event sink of the same state.
-    pub fn new(node: Node, hub: WatchHub) -> Self {
-        let calls = Calls::default();
-        Self { node, hub, calls }
-    }
-}
 
 fn ticket(leader: Option<LeaderKey>) -> Result<Ticket, Status> {
     let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
@@ -46,21 +29,21 @@ fn ticket(leader: Option<LeaderKey>) -> Result<Ticket, Status> {
 type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
-impl Election for ElectionService {
+impl Election for QueueService {
     type ObserveStream = Leaders;
 
     async fn campaign(
         &self,
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let waiter = Waiter {
             queue: Queue::named(&request.name),
             lease: request.lease,
             value: Some(request.value),
             lost: NOT_LEADER,
         };
-        let (ticket, header) = caller.acquire(&self.calls, waiter).await?;
+        let (ticket, header) = caller.acquire(waiter).await?;
         let leader = Some(LeaderKey {
             name: request.name,
             key: ticket.key,
@@ -74,7 +57,7 @@ impl Election for ElectionService {
         &self,
         request: Request<ProclaimRequest>,
     ) -> Result<Response<ProclaimResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let mut ticket = ticket(request.leader)?;
         ticket.lease = caller.lease_or_new(ticket.lease).await?;
         let response = caller.update(&ticket, request.value).await?;
@@ -89,7 +72,7 @@ impl Election for ElectionService {
         &self,
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let mut head = caller.range(Queue::named(&request.name).head()).await?;
         let kv = head.kvs.pop().ok_or_else(|| Status::unknown(NO_LEADER))?;
         Ok(Response::new(LeaderResponse {
@@ -99,7 +82,7 @@ impl Election for ElectionService {
     }
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let queue = Queue::named(&request.name);
         let first = caller.range(queue.head()).await?;
         let observer = Observer {
@@ -121,7 +104,7 @@ impl Election for ElectionService {
         &self,
         request: Request<ResignRequest>,
     ) -> Result<Response<ResignResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let header = caller.leave(&ticket(request.leader)?).await?.header;
         Ok(Response::new(ResignResponse { header }))
     }

@@ -2,38 +2,21 @@
 
 use tonic::{Request, Response, Status};
 
-use super::node::Node;
-use super::queue::{Caller, Calls, Queue, Waiter};
+use super::queue::{Caller, Queue, QueueService, Waiter};
 use crate::pb::v3lockpb::lock_server::Lock;
 use crate::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use crate::watch::WatchHub;
-
-/// v3lockpb.Lock
-pub struct LockService {
-    node: Node,
-    hub: WatchHub,
-    calls: Calls,
-}
-
-impl LockService {
-    /// Creates the service for `node`. `hub` must be the event sink of the same state.
-    pub fn new(node: Node, hub: WatchHub) -> Self {
-        let calls = Calls::default();
-        Self { node, hub, calls }
-    }
-}
 
 #[tonic::async_trait]
-impl Lock for LockService {
+impl Lock for QueueService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let waiter = Waiter {
             queue: Queue::named(&request.name),
             lease: request.lease,
             value: None,
             lost: "mutex: session is expired",
         };
-        let (ticket, header) = caller.acquire(&self.calls, waiter).await?;
+        let (ticket, header) = caller.acquire(waiter).await?;
         let key = ticket.key;
         Ok(Response::new(LockResponse { header, key }))
     }
@@ -42,7 +25,7 @@ impl Lock for LockService {
         &self,
         request: Request<UnlockRequest>,
     ) -> Result<Response<UnlockResponse>, Status> {
-        let (caller, request) = Caller::of(&self.node, &self.hub, request);
+        let (caller, request) = Caller::of(self, request);
         let header = caller.delete(request.key).await?;
         Ok(Response::new(UnlockResponse { header }))
     }

@@ -32,11 +32,25 @@ use crate::pb::mvccpb::KeyValue;
 use crate::queues::Queues;
 use crate::watch::{ItemKind, WatchHub};
 
-/// Runs the calls for one waiter's key one at a time. Cheap to clone.
-///
-/// A client that times out retries with the same lease, and so the same key. The canceled call
-/// deletes that key, which must not happen after the retry has acquired the lock.
-pub(super) type Calls = Arc<Queues<Vec<u8>>>;
+/// Serves v3lockpb.Lock or v3electionpb.Election. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct QueueService {
+    node: Node,
+    hub: WatchHub,
+    /// Runs the calls for one waiter's key one at a time.
+    ///
+    /// A client that times out retries with the same lease, and so the same key. The canceled call
+    /// deletes that key, which must not happen after the retry has acquired the lock.
+    calls: Arc<Queues<Vec<u8>>>,
+}
+
+impl QueueService {
+    /// Creates the service for `node`. `hub` must be the event sink of the same state.
+    pub(crate) fn new(node: Node, hub: WatchHub) -> Self {
+        let calls = Arc::default();
+        Self { node, hub, calls }
+    }
+}
 
 /// The keys of one lock or election.
 #[derive(Clone, Debug)]
@@ -106,8 +120,7 @@ pub(super) type Turn = (Ticket, Option<ResponseHeader>);
 
 /// Makes calls on behalf of the client of a Lock or Election request.
 pub(super) struct Caller {
-    node: Node,
-    hub: WatchHub,
+    service: QueueService,
     metadata: MetadataMap,
     extensions: Extensions,
 }
@@ -125,11 +138,10 @@ fn passed_on(status: Status) -> Status {
 
 impl Caller {
     /// Splits a request into its caller and its message.
-    pub fn of<T>(node: &Node, hub: &WatchHub, request: Request<T>) -> (Self, T) {
+    pub fn of<T>(service: &QueueService, request: Request<T>) -> (Self, T) {
         let (metadata, extensions, message) = request.into_parts();
         let caller = Self {
-            node: node.clone(),
-            hub: hub.clone(),
+            service: service.clone(),
             metadata,
             extensions,
         };
@@ -141,7 +153,7 @@ impl Caller {
     }
 
     fn kv(&self) -> KvService {
-        KvService::new(self.node.clone())
+        KvService::new(self.service.node.clone())
     }
 
     pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
@@ -203,22 +215,22 @@ impl Caller {
         }
         let ttl = QUEUE_LEASE_TTL_S;
         let request = self.request(LeaseGrantRequest { id: 0, ttl });
-        let leases = LeaseService::new(self.node.clone());
+        let leases = LeaseService::new(self.service.node.clone());
         let granted = leases.lease_grant(request).await.map_err(passed_on)?;
         Ok(granted.into_inner().id)
     }
 
     /// Joins the queue, and waits for the head. Dropping the future leaves the queue.
-    pub async fn acquire(self, calls: &Calls, mut waiter: Waiter) -> Result<Turn, Status> {
+    pub async fn acquire(self, mut waiter: Waiter) -> Result<Turn, Status> {
         waiter.lease = self.lease_or_new(waiter.lease).await?;
         let (mut sender, receiver) = oneshot::channel();
-        let calls = Arc::clone(calls);
         // A task of its own, so that a canceled call cannot leave a key that blocks the others.
         tokio::spawn(async move {
             // A queue's name stays in memory after its last call, and a key may be large.
             let name = digest(&SHA256, &waiter.queue.key_of(waiter.lease));
+            let name = name.as_ref().to_vec();
             let _exclusive = tokio::select! {
-                exclusive = calls.reach_front(name.as_ref().to_vec(), usize::MAX) => exclusive,
+                exclusive = self.service.calls.reach_front(name, usize::MAX) => exclusive,
                 () = sender.closed() => return,
             };
             self.serve(&waiter, sender).await;
@@ -319,7 +331,7 @@ impl Caller {
     ) -> Result<i64, Status> {
         loop {
             // Watch first, so that no change falls between the lookup and the wait.
-            let watch = self.hub.open();
+            let watch = self.service.hub.open();
             watch.create(&WatchCreateRequest {
                 key: key.clone(),
                 range_end: range_end.clone(),
@@ -328,11 +340,17 @@ impl Caller {
             if let Some(ItemKind::Rejected(reason)) = watch.take().map(|item| item.kind) {
                 return Err(Status::resource_exhausted(reason));
             }
-            if let Some(revision) = self.node.view().next_change(key, range_end, after)? {
+            if let Some(revision) = self
+                .service
+                .node
+                .view()
+                .next_change(key, range_end, after)?
+            {
                 return Ok(revision);
             }
-            let mut role = self.node.replication().role();
-            let demoted = role.wait_for(|info| !info.role.is_primary() && !self.node.forwards());
+            let mut role = self.service.node.replication().role();
+            let demoted =
+                role.wait_for(|info| !info.role.is_primary() && !self.service.node.forwards());
             tokio::select! {
                 () = watch.woken() => {}
                 _ = demoted => return Err(EtcdError::LeaderChanged.into()),
