@@ -1,5 +1,7 @@
 //! Decodes the requests of the Watch service, which encodes its own responses.
 
+use std::sync::Arc;
+
 use http::{HeaderValue, Request, Response, header};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
@@ -10,7 +12,7 @@ use crate::pb::etcdserverpb::WatchRequest;
 use crate::services::watch::WatchService;
 
 pub(super) async fn open(
-    service: &WatchService,
+    service: &Arc<WatchService>,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     if request.uri().path() != "/etcdserverpb.Watch/Watch" {

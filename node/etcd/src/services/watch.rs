@@ -16,33 +16,22 @@ use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::{Request, Status, Streaming};
 
-use super::guard::{Credentials, Guard};
+use super::guard::Credentials;
 use super::node::{Node, wants_leader};
 use crate::error::EtcdError;
 use crate::health::knows_leader;
 use crate::limits::{
     NO_LEADER_TIMEOUT_MS, WATCH_PROGRESS_INTERVAL_MIN_MS, WATCH_PROGRESS_INTERVAL_MS,
 };
-use crate::pb::etcdserverpb::{ResponseHeader, WatchRequest};
-use crate::state::ReadView;
+use crate::pb::etcdserverpb::WatchRequest;
 use crate::watch::WatchHub;
 
 use responses::Responses;
 
-/// Builds response headers with everything but the revision.
-type HeaderSource = Arc<dyn Fn() -> ResponseHeader + Send + Sync>;
-
 /// etcdserverpb.Watch
 pub struct WatchService {
     node: Node,
-    parts: Arc<Parts>,
-}
-
-struct Parts {
     hub: WatchHub,
-    view: ReadView,
-    header: HeaderSource,
-    guard: Arc<Guard>,
     progress_interval: Duration,
 }
 
@@ -54,15 +43,11 @@ impl WatchService {
         let interval_ms = progress_interval_ms
             .unwrap_or(WATCH_PROGRESS_INTERVAL_MS)
             .max(WATCH_PROGRESS_INTERVAL_MIN_MS);
-        let headers = node.clone();
-        let parts = Arc::new(Parts {
+        Self {
+            node,
             hub,
-            view: node.view().clone(),
-            header: Arc::new(move || headers.header(0)),
-            guard: Arc::clone(node.guard()),
             progress_interval: Duration::from_millis(interval_ms),
-        });
-        Self { node, parts }
+        }
     }
 
     /// On the HA port, delays a new stream that would be refused only because a failover is in
@@ -86,7 +71,7 @@ impl WatchService {
 
     /// Opens a stream, and returns the body of its response.
     pub(crate) async fn watch(
-        &self,
+        self: &Arc<Self>,
         request: Request<Streaming<WatchRequest>>,
     ) -> Result<Body, Status> {
         let (who, inbound) = Credentials::split(request);
@@ -99,9 +84,9 @@ impl WatchService {
         if needs_leader && !may_open(&role.borrow()) {
             return Err(EtcdError::NoLeader.into());
         }
-        self.parts.guard.await_enforced().await?;
+        self.node.guard().await_enforced().await?;
         let end = close_status(role, needs_leader);
-        Ok(Responses::new(Arc::clone(&self.parts), who, inbound, end).into_body())
+        Ok(Responses::new(Arc::clone(self), who, inbound, end).into_body())
     }
 }
 

@@ -8,7 +8,7 @@ use standby_interface::{Limit, rate_limited};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::Parts;
+use super::WatchService;
 use crate::blocking::run_blocking;
 use crate::call::{Call, Reload};
 use crate::error::EtcdError;
@@ -27,16 +27,21 @@ pub(super) struct CatchUp {
 
 impl CatchUp {
     /// Starts a read if the stream needs one.
-    pub(super) fn start(&mut self, parts: &Arc<Parts>, stream: &Arc<WatchStream>, call: &Call) {
+    pub(super) fn start(
+        &mut self,
+        service: &Arc<WatchService>,
+        stream: &Arc<WatchStream>,
+        call: &Call,
+    ) {
         if self.read.is_none()
             && let Some(plan) = stream.plan()
         {
             self.bytes = (2 * self.bytes).clamp(WATCH_HISTORY_FIRST_BYTES, WATCH_HISTORY_BYTES);
-            let parts = Arc::clone(parts);
+            let service = Arc::clone(service);
             let stream = Arc::clone(stream);
             let client = call.client().clone();
             let bytes = self.bytes;
-            let read = async move { read(&parts, &stream, &client, plan, bytes).await };
+            let read = async move { read(&service, &stream, &client, plan, bytes).await };
             self.read = Some(AbortOnDropHandle::new(tokio::spawn(read)));
         }
     }
@@ -56,19 +61,19 @@ impl CatchUp {
 /// Queues about `limit_bytes` of the plan's events. The wait for a turn has no timeout, because
 /// eviction always frees the memory for it.
 async fn read(
-    parts: &Parts,
+    service: &WatchService,
     stream: &WatchStream,
     client: &Client,
     mut plan: ReadPlan,
     limit_bytes: usize,
 ) -> Result<(), EtcdError> {
-    let view = &parts.view;
+    let view = service.node.view();
     let mut needed = 2 * WATCH_HISTORY_FIRST_BYTES as u64;
     loop {
         let (_turn, memory) = client.turn(needed).await;
         // Extend the read to the current revision, or a stream that waited long would still be
         // behind afterwards.
-        plan.to = parts.hub.revision();
+        plan.to = service.hub.revision();
         let max_bytes = view.memory().half_response_max();
         plan.limit_memory(Allowance::up_to(max_bytes).within(memory, 0));
         let read = run_blocking(|| view.read_history(plan.from, plan.to, &plan, limit_bytes));
@@ -93,7 +98,7 @@ async fn read(
 /// Returns the means to encode `item` again, or `None` if its watcher is gone. The item must have
 /// the events of a single revision.
 pub(super) fn reload(
-    parts: &Parts,
+    service: &WatchService,
     stream: &WatchStream,
     item: &Item,
     header: ResponseHeader,
@@ -102,7 +107,7 @@ pub(super) fn reload(
         return None;
     };
     let plan = stream.plan_again(item)?;
-    let view = parts.view.clone();
+    let view = service.node.view().clone();
     let options = *options;
     let watch_id = item.watch_id;
     let revision = item.revision;

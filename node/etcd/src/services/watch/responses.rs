@@ -15,7 +15,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 use tonic::body::Body;
 use tonic::{Code, Status, Streaming};
 
-use super::Parts;
+use super::WatchService;
 use super::history::{self, CatchUp};
 use crate::call::Call;
 use crate::error::{AuthError, EtcdError};
@@ -27,7 +27,7 @@ use crate::services::guard::{Credentials, Watcher};
 use crate::watch::{Item, WatchStream};
 
 pub(super) struct Responses {
-    parts: Arc<Parts>,
+    service: Arc<WatchService>,
     call: Call,
     stream: Arc<WatchStream>,
     /// `None` once the client has sent its last request.
@@ -50,13 +50,13 @@ enum End {
 
 impl Responses {
     pub(super) fn new(
-        parts: Arc<Parts>,
+        service: Arc<WatchService>,
         who: Credentials,
         inbound: Streaming<WatchRequest>,
         end: impl Future<Output = Status> + Send + 'static,
     ) -> Self {
-        let call = Call::of(who.extensions(), parts.view.memory());
-        let stream = Arc::new(parts.hub.open_with(
+        let call = Call::of(who.extensions(), service.node.view().memory());
+        let stream = Arc::new(service.hub.open_with(
             !call.is_direct(),
             Some(call.account().charge(Purpose::Stream, 0)),
         ));
@@ -74,7 +74,7 @@ impl Responses {
             }
         };
         Self {
-            parts,
+            service,
             call,
             stream,
             inbound: Some(inbound),
@@ -108,7 +108,7 @@ impl Responses {
             let Some(end) = &mut self.end else {
                 return self.take_chunk().ok_or_else(|| EtcdError::Stopped.into());
             };
-            self.catch_up.start(&self.parts, &self.stream, &self.call);
+            self.catch_up.start(&self.service, &self.stream, &self.call);
             let may_receive = self.stream.has_capacity();
             let inbound = self.inbound.as_mut().filter(|_| may_receive);
             tokio::select! {
@@ -118,7 +118,7 @@ impl Responses {
                     End::Orderly => {
                         self.end = None;
                         self.catch_up = CatchUp::default();
-                        self.stream.finish(self.parts.view.compacted_revision());
+                        self.stream.finish(self.service.node.view().compacted_revision());
                     }
                 },
                 read = self.catch_up.finish() => read?,
@@ -146,17 +146,17 @@ impl Responses {
     /// Encodes about one frame of queued items as a chunk. A revision that does not fit is passed
     /// to [`Call::send`] instead, which sends it after the chunk without copying its events.
     fn take_chunk(&mut self) -> Option<Bytes> {
-        let frame_bytes = self.parts.view.memory().frame_bytes();
+        let frame_bytes = self.service.node.view().memory().frame_bytes();
         let mut chunk = Vec::new();
         while let Some(item) = self.stream.take_within(frame_bytes - chunk.len()) {
             if !self.may_deliver(&item) {
                 self.end = Some(ready(End::Failed(AuthError::WatchRevoked.into())).boxed());
                 return Some(chunk.into());
             }
-            let header = (self.parts.header)();
+            let header = self.service.node.header(0);
             let space = frame_bytes - chunk.len();
             if self.call.is_direct() && item.bytes() > space && !item.events().is_empty() {
-                let reload = history::reload(&self.parts, &self.stream, &item, header);
+                let reload = history::reload(&self.service, &self.stream, &item, header);
                 self.call
                     .send(item.encode(header, WATCH_FRAGMENT_BYTES), reload);
                 return Some(chunk.into());
@@ -179,7 +179,7 @@ impl Responses {
     fn may_deliver(&mut self, item: &Item) -> bool {
         let events = item.events().iter();
         let keys = events.filter_map(|event| Some(&event.kv.as_ref()?.key[..]));
-        let guard = &self.parts.guard;
+        let guard = self.service.node.guard();
         guard.may_deliver(&self.who, &mut self.watcher, keys)
     }
 
@@ -190,7 +190,7 @@ impl Responses {
         } else {
             &create.key
         };
-        let guard = &self.parts.guard;
+        let guard = self.service.node.guard();
         match guard.check_watch(&self.who, key, &create.range_end) {
             Ok(watcher) => self.watcher = watcher,
             // etcd reports a negative revision before a missing permission. `WatchStream::create`
@@ -203,7 +203,7 @@ impl Responses {
         self.stream.create(create);
         if create.progress_notify && self.ticker.is_none() {
             // Add jitter, so that streams opened together do not tick together.
-            let interval = self.parts.progress_interval;
+            let interval = self.service.progress_interval;
             let jitter = rand::rng().random_range(Duration::ZERO..=interval / 10);
             let ticker = self.ticker.insert(tokio::time::interval(interval + jitter));
             ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
