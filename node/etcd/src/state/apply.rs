@@ -201,52 +201,35 @@ impl EtcdState {
         if let Some(refusal) = core.alarms.refusal(&command) {
             return Ok(Outcome::Refused(refusal));
         }
-        let txn = WriteTxn::new(core, &*self.shared.engine, group, self.head);
-        let (outcome, revision) = match command {
-            Command::Put(request) => {
-                let (put, revision) = put(txn, request)?;
-                (Outcome::Put(put), revision)
-            }
+        let mut txn = WriteTxn::new(core, &*self.shared.engine, group, self.head);
+        let outcome = match command {
+            Command::Put(request) => Outcome::Put(put(&mut txn, request)?),
             Command::DeleteRange(request) => {
-                let mut txn = txn;
                 let response = txn::delete_range(&mut txn, &request)?;
-                (Outcome::DeleteRange(txn.respond(response)), txn.finish())
+                Outcome::DeleteRange(txn.respond(response))
             }
-            Command::Txn(request) => {
-                let (response, revision) = transaction(txn, request)?;
-                (Outcome::Txn(response), revision)
-            }
+            Command::Txn(request) => Outcome::Txn(transaction(&mut txn, request)?),
             Command::RevokeLease(request) => {
-                let (response, revision) = revoke(txn, &request, position.epoch)?;
-                (Outcome::RevokeLease(response), revision)
+                Outcome::RevokeLease(revoke(&mut txn, &request, position.epoch)?)
             }
             Command::GrantLease(request) => {
-                let granted = grant(txn, &request, position.index.0);
-                (Outcome::GrantLease(granted), self.head.revision)
+                Outcome::GrantLease(grant(&mut txn, &request, position.index.0))
             }
             Command::Compact(request) => {
-                let compacted = compact(&mut self.head, request.revision);
-                (Outcome::Compact(compacted), self.head.revision)
+                Outcome::Compact(compact(&mut self.head, request.revision))
             }
             Command::Alarm(request) => {
-                let mut txn = txn;
-                let changed = txn.core.alarms.apply(&request, &mut txn.group.batch);
-                (Outcome::Alarm(changed), self.head.revision)
+                Outcome::Alarm(txn.core.alarms.apply(&request, &mut txn.group.batch))
             }
             Command::Mirror(command) => {
-                let mut txn = txn;
                 let applied = mirror::apply(&mut txn, &mut self.head, command, position.index.0)?;
-                // A forced cutover raises the head without writing anything.
-                let revision = txn.finish().max(self.head.revision);
-                (Outcome::Mirrored(applied), revision)
+                Outcome::Mirrored(applied)
             }
-            Command::Sweep(_) => (Outcome::Swept, self.head.revision),
-            Command::Auth(change) => {
-                let outcome = change_auth(&mut self.auth, txn.group, &change)?;
-                (outcome, self.head.revision)
-            }
+            Command::Sweep(_) => Outcome::Swept,
+            Command::Auth(change) => change_auth(&mut self.auth, txn.group, &change)?,
         };
-        self.head.revision = revision;
+        // A forced cutover raises the head without writing anything.
+        self.head.revision = txn.finish().max(self.head.revision);
         Ok(outcome)
     }
 
@@ -357,70 +340,57 @@ impl Head {
 }
 
 /// Separates storage failures (the outer error) from rejected requests (the inner one).
-fn split_storage_error<T>(result: Result<T, EtcdError>) -> Result<Result<T, EtcdError>, EtcdError> {
+fn split_storage_error<T>(result: Result<T, EtcdError>) -> Run<T> {
     match result {
         Err(error @ EtcdError::Storage(_)) => Err(error),
         result => Ok(result),
     }
 }
 
-type Run<T> = Result<(Result<T, EtcdError>, i64), EtcdError>;
+type Run<T> = Result<Result<T, EtcdError>, EtcdError>;
 
-fn put(mut txn: WriteTxn<'_>, request: PutRequest) -> Run<PutResponse> {
-    if let Err(rejection) = split_storage_error(txn::check_put(&txn, &request))? {
-        return Ok((Err(rejection), txn.base()));
+fn put(txn: &mut WriteTxn<'_>, request: PutRequest) -> Run<PutResponse> {
+    if let Err(rejection) = split_storage_error(txn::check_put(txn, &request))? {
+        return Ok(Err(rejection));
     }
-    let response = txn::put(&mut txn, request)?;
-    Ok((txn.respond(response), txn.finish()))
+    let response = txn::put(txn, request)?;
+    Ok(txn.respond(response))
 }
 
-fn transaction(mut txn: WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
-    let mut path = txn::path(&txn, &request)?;
-    if let Err(rejection) = split_storage_error(txn::check(&txn, &request, &mut path.clone()))? {
-        return Ok((Err(rejection), txn.base()));
+fn transaction(txn: &mut WriteTxn<'_>, request: TxnRequest) -> Run<TxnResponse> {
+    let mut path = txn::path(txn, &request)?;
+    if let Err(rejection) = split_storage_error(txn::check(txn, &request, &mut path.clone()))? {
+        return Ok(Err(rejection));
     }
-    let mut response = txn::run(&mut txn, request, &mut path)?;
+    let mut response = txn::run(txn, request, &mut path)?;
     response.header = txn::header(txn.newest());
-    Ok((txn.respond(response), txn.finish()))
+    Ok(txn.respond(response))
 }
 
 /// Deletes the lease and its keys, in key order and in one revision. An expiry takes effect only in
 /// the `epoch` in which the lease expired, because it may have been renewed in a later one.
-fn revoke(mut txn: WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<LeaseRevokeResponse> {
+fn revoke(txn: &mut WriteTxn<'_>, request: &RevokeLease, epoch: Epoch) -> Run<LeaseRevokeResponse> {
     let same_epoch = request.epoch == 0 || request.epoch == epoch.0;
     let matches_grant = |index| index == request.granted_index && same_epoch;
     let lease = txn.core.leases.get(request.id);
     let lease = lease.filter(|lease| !request.expired || matches_grant(lease.grant.index));
-    let Some(lease) = lease else {
-        let revision = txn.base();
-        let no_op = LeaseRevokeResponse {
-            header: txn::header(revision),
-        };
-        let response = if request.expired {
-            Ok(no_op)
-        } else {
-            Err(EtcdError::LeaseNotFound)
-        };
-        return Ok((response, revision));
-    };
-    let keys: Vec<_> = lease.keys.iter().cloned().collect();
-    for key in keys {
-        txn.delete_range(&key, &[])?;
+    if let Some(lease) = lease {
+        let keys: Vec<_> = lease.keys.iter().cloned().collect();
+        for key in keys {
+            txn.delete_range(&key, &[])?;
+        }
+        txn.remove_lease(request.id);
+        counters::LEASES_REVOKED.inc();
+        counters::LEASES_EXPIRED.inc_by(request.expired.into());
+    } else if !request.expired {
+        return Ok(Err(EtcdError::LeaseNotFound));
     }
-    txn.remove_lease(request.id);
-    counters::LEASES_REVOKED.inc();
-    counters::LEASES_EXPIRED.inc_by(request.expired.into());
-    let revision = txn.finish();
-    Ok((
-        Ok(LeaseRevokeResponse {
-            header: txn::header(revision),
-        }),
-        revision,
-    ))
+    let header = txn::header(txn.newest());
+    Ok(Ok(LeaseRevokeResponse { header }))
 }
 
 fn grant(
-    mut txn: WriteTxn<'_>,
+    txn: &mut WriteTxn<'_>,
     request: &GrantLease,
     granted_index: u64,
 ) -> Result<LeaseGrantResponse, EtcdError> {
