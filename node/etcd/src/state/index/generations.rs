@@ -31,9 +31,18 @@ impl Generation {
             .expect("a generation always has a revision")
     }
 
-    fn version_of(&self, at: usize) -> i64 {
+    /// The version at the position `at` of `revs`.
+    fn located(&self, at: usize) -> Located {
         let later = self.revs.len() - 1 - at;
-        self.version - i64::try_from(later).expect("the revision count fits in i64")
+        Located {
+            modified: self.revs[at],
+            created: self.created,
+            version: self.version - i64::try_from(later).expect("the revision count fits in i64"),
+        }
+    }
+
+    fn newest(&self) -> Located {
+        self.located(self.revs.len() - 1)
     }
 }
 
@@ -49,11 +58,7 @@ impl Generations {
             .last()
             .filter(|generation| generation.last().main <= revision);
         if let Some(generation) = newest {
-            return (!generation.deleted).then(|| Located {
-                modified: generation.last(),
-                created: generation.created,
-                version: generation.version,
-            });
+            return (!generation.deleted).then(|| generation.newest());
         }
         let begun = self.count_while(|generation| generation.first().main <= revision);
         let generation = &self.0[begun.checked_sub(1)?];
@@ -61,11 +66,7 @@ impl Generations {
             return None;
         }
         let after = generation.revs.partition_point(|rev| rev.main <= revision);
-        Some(Located {
-            modified: generation.revs[after - 1],
-            created: generation.created,
-            version: generation.version_of(after - 1),
-        })
+        Some(generation.located(after - 1))
     }
 
     /// The changes from the revision `from` on, in order.
@@ -96,25 +97,9 @@ impl Generations {
                 last < rev,
                 "a key's revisions must increase: {last:?}, {rev:?}"
             );
-            generation.version += 1;
-            generation.revs.push(rev);
-            return Located {
-                modified: rev,
-                created: generation.created,
-                version: generation.version,
-            };
         }
-        self.0.push(Generation {
-            created: rev.main,
-            version: 1,
-            revs: vec![rev],
-            deleted: false,
-        });
-        Located {
-            modified: rev,
-            created: rev.main,
-            version: 1,
-        }
+        self.restore(rev, rev.main, 1);
+        self.0.last().expect("a put has a generation").newest()
     }
 
     /// Drops the versions that compacting at `revision` makes unreadable, oldest first, until
@@ -182,11 +167,7 @@ impl Generations {
             _ => return None,
         };
         let puts = only.revs.len() - usize::from(only.deleted);
-        let put = (puts == 1).then(|| Located {
-            modified: only.first(),
-            created: only.created,
-            version: only.version_of(0),
-        });
+        let put = (puts == 1).then(|| only.located(0));
         (puts <= 1).then(|| (put, only.deleted.then(|| only.last())))
     }
 
