@@ -147,17 +147,13 @@ impl Term {
         let known = self.timers.get(&id).map(|timer| timer.grant);
         match grant {
             Some(grant) if known != Some(grant) => {
-                let deadline = now.plus(ttl_duration(grant.ttl_s));
-                let retry = None;
-                self.set(
-                    id,
-                    Timer {
-                        grant,
-                        deadline,
-                        retry,
-                        is_in_doubt: false,
-                    },
-                );
+                let timer = Timer {
+                    grant,
+                    deadline: now.plus(ttl_duration(grant.ttl_s)),
+                    retry: None,
+                    is_in_doubt: false,
+                };
+                self.set(id, timer);
             }
             Some(_) => {}
             None => self.remove(id),
@@ -273,14 +269,7 @@ impl Lessor {
             Some(timer) if timer.deadline <= now && view.has_space_to_delete() => Renewal::Expired,
             Some(timer) => {
                 let deadline = now.plus(ttl_duration(timer.grant.ttl_s));
-                term.set(
-                    id,
-                    Timer {
-                        deadline,
-                        retry: None,
-                        ..timer
-                    },
-                );
+                term.set(id, Timer { deadline, ..timer });
                 Renewal::Renewed(timer.grant.ttl_s)
             }
         }
@@ -322,18 +311,11 @@ impl Lessor {
             let Some(&(due, id)) = term.queue.first().filter(is_due) else {
                 break;
             };
-            let timer = term.timers[&id];
+            let mut timer = term.timers[&id];
             debug_assert_eq!(timer.due(), due, "the queue holds each timer once");
-            let retry = Some(now.plus(Micros::from_millis(LEASE_EXPIRY_RETRY_MS)));
-            let is_in_doubt = timer.retry.is_some();
-            term.set(
-                id,
-                Timer {
-                    retry,
-                    is_in_doubt,
-                    ..timer
-                },
-            );
+            timer.is_in_doubt = timer.retry.is_some();
+            timer.retry = Some(now.plus(Micros::from_millis(LEASE_EXPIRY_RETRY_MS)));
+            term.set(id, timer);
             expired.push(Expired {
                 id,
                 granted_index: timer.grant.index,
@@ -347,17 +329,11 @@ impl Lessor {
     /// renewal would wait for that, and hold up the other leases of its stream.
     pub fn postpone(&self, id: i64) {
         if let Some(term) = self.term.lock().as_mut()
-            && let Some(&timer) = term.timers.get(&id).filter(|timer| !timer.is_in_doubt)
+            && let Some(mut timer) = term.timers.get(&id).copied()
+            && !timer.is_in_doubt
         {
-            let (deadline, retry) = (timer.due(), None);
-            term.set(
-                id,
-                Timer {
-                    deadline,
-                    retry,
-                    ..timer
-                },
-            );
+            (timer.deadline, timer.retry) = (timer.due(), None);
+            term.set(id, timer);
         }
     }
 }
