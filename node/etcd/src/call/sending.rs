@@ -26,7 +26,7 @@ const NOMINAL_BACKLOG_BYTES: u64 = 1;
 
 #[derive(Default)]
 pub(super) struct Sending {
-    next: Next,
+    next: Option<Next>,
     /// At most two: a chunk of the body, and then the message of [`super::Call::send`].
     messages: VecDeque<Message>,
     unwritten: Unwritten,
@@ -37,26 +37,10 @@ pub(super) struct Sending {
 }
 
 /// What the call holds for a message that is not encoded yet.
-#[derive(Default)]
-enum Next {
-    #[default]
-    Nothing,
-    Reserved(Reservation),
-    /// The call must not wait for anything in this state, because other reads wait for the turn.
-    InTurn {
-        memory: Reservation,
-        _turn: Turn,
-    },
-}
-
-impl Next {
-    /// Takes the memory, and ends the turn.
-    fn take(&mut self) -> Option<Reservation> {
-        match std::mem::take(self) {
-            Self::Nothing => None,
-            Self::Reserved(memory) | Self::InTurn { memory, .. } => Some(memory),
-        }
-    }
+struct Next {
+    memory: Reservation,
+    /// The call must not wait for anything while it has this, because other reads wait for the turn.
+    turn: Option<Turn>,
 }
 
 /// The frames that the connection has taken but not written.
@@ -81,38 +65,36 @@ pub(super) enum Step {
 impl Sending {
     /// Holds `memory` for the next message, and `turn` until that message is encoded.
     pub(super) fn prepare(&mut self, memory: Reservation, turn: Option<Turn>) {
-        self.next = match turn {
-            Some(turn) => Next::InTurn {
-                memory,
-                _turn: turn,
-            },
-            None => Next::Reserved(memory),
-        };
+        self.next = Some(Next { memory, turn });
     }
 
-    pub(super) const fn prepared_bytes(&self) -> u64 {
-        match &self.next {
-            Next::Nothing => 0,
-            Next::Reserved(memory) | Next::InTurn { memory, .. } => memory.bytes(),
-        }
+    pub(super) fn prepared_bytes(&self) -> u64 {
+        self.next.as_ref().map_or(0, |next| next.memory.bytes())
     }
 
     /// Returns the memory and the turn of the next message to the budget.
     pub(super) fn release_prepared(&mut self) {
-        self.next = Next::Nothing;
+        self.next = None;
     }
 
-    pub(super) const fn has_turn(&self) -> bool {
-        matches!(self.next, Next::InTurn { .. })
+    pub(super) fn has_turn(&self) -> bool {
+        self.next.as_ref().is_some_and(|next| next.turn.is_some())
     }
 
     pub(super) fn end_turn(&mut self) {
-        self.next = self.next.take().map_or(Next::Nothing, Next::Reserved);
+        if let Some(next) = &mut self.next {
+            next.turn = None;
+        }
+    }
+
+    /// Takes the memory of the next message, and ends the turn.
+    fn take_prepared(&mut self) -> Option<Reservation> {
+        self.next.take().map(|next| next.memory)
     }
 
     pub(super) fn enqueue(&mut self, bytes: Pieces, reload: Option<Reload>) {
-        self.messages
-            .push_back(Message::new(bytes, self.next.take(), reload));
+        let memory = self.take_prepared();
+        self.messages.push_back(Message::new(bytes, memory, reload));
         // The connection may never ask for the first frame, so the client is behind from now on.
         if self.pace.is_idle() {
             self.pace.advance(0, Instant::now());
@@ -121,7 +103,7 @@ impl Sending {
 
     /// Begins to send a chunk of the body in several frames.
     pub(super) fn start(&mut self, chunk: Bytes, budget: &Budget) {
-        let memory = self.next.take().unwrap_or_else(|| budget.reservation());
+        let memory = self.take_prepared().unwrap_or_else(|| budget.reservation());
         self.messages
             .push_front(Message::new(chunk.into(), Some(memory), None));
         // The client has taken the previous message, so it starts this one without a lag. Otherwise
