@@ -40,10 +40,6 @@ const WINDOW_RESERVATION_BYTES: u64 = 2 * LISTING_WINDOW_BYTES as u64;
 
 /// How a listing is written.
 pub(crate) trait Encoding: Send + Sync {
-    /// The bytes that precede the records of `section`, and follow those of the previous section.
-    /// If `section` is the number of sections, they are the end of the response.
-    fn joint(&self, section: usize) -> &[u8];
-
     /// Appends a record, which is an encoded `KeyValue`.
     fn write_record(
         &self,
@@ -64,6 +60,9 @@ pub(crate) trait Encoding: Send + Sync {
 pub(crate) struct ListingBody {
     pub listing: Arc<Listing>,
     pub encoding: Arc<dyn Encoding>,
+    /// For each section, the bytes that precede its records, and follow those of the previous section.
+    /// One more joint is the end of the response.
+    pub joints: Arc<[Vec<u8>]>,
     /// The first window and its end, if it has been read. The call holds its memory.
     pub first_window: Option<(Frames, Cursor)>,
 }
@@ -181,7 +180,7 @@ impl ListingBody {
         let mut window = Frames::with_capacity(self.listing.kvs_bytes());
         for _ in 0..LISTING_BATCHES_PER_TURN {
             if cursor.is_at_section_start() {
-                window.extend_from_slice(self.encoding.joint(cursor.section));
+                window.extend_from_slice(&self.joints[cursor.section]);
             }
             let mut is_first = cursor.keys == 0;
             self.listing.read_batch(cursor, |record| {
@@ -190,7 +189,7 @@ impl ListingBody {
                 Ok(continue_if(window.len() < LISTING_WINDOW_BYTES))
             })?;
             if self.is_finished(cursor) {
-                window.extend_from_slice(self.encoding.joint(cursor.section));
+                window.extend_from_slice(&self.joints[cursor.section]);
             }
             if self.is_finished(cursor) || window.len() >= LISTING_WINDOW_BYTES {
                 break;

@@ -33,22 +33,18 @@ pub(super) fn to_json(body: ListingBody, outline: &[u8], record: MessageDescript
     }
     joints.push(rest.to_vec());
     ListingBody {
-        encoding: Arc::new(Json { joints, record }),
+        encoding: Arc::new(Json { record }),
+        joints: joints.into(),
         first_window: None,
         ..body
     }
 }
 
 struct Json {
-    joints: Vec<Vec<u8>>,
     record: MessageDescriptor,
 }
 
 impl Encoding for Json {
-    fn joint(&self, section: usize) -> &[u8] {
-        &self.joints[section]
-    }
-
     fn write_record(
         &self,
         record: &[u8],

@@ -44,11 +44,9 @@ pub(crate) fn range_response(
 pub(crate) fn stream_response(listing: Listing, header: ResponseHeader) -> Response<RangeResponse> {
     let section = &listing.sections()[0];
     let fields = RangeFields::of(section, header);
-    let encoding = Grpc {
-        joints: vec![Vec::new(), [fields.before_kvs, fields.after_kvs].concat()],
-        is_stream: true,
-    };
-    attach(outline(section, header), listing, encoding)
+    let joints = vec![Vec::new(), [fields.before_kvs, fields.after_kvs].concat()];
+    let encoding = Grpc { is_stream: true };
+    attach(outline(section, header), listing, joints, encoding)
 }
 
 /// The response to a transaction whose `listing` is measured.
@@ -134,20 +132,17 @@ fn respond<M>(
     let mut prefix = vec![0];
     prefix.put_u32(length);
     joints[0].splice(..0, prefix);
-    let encoding = Grpc {
-        joints,
-        is_stream: false,
-    };
-    Ok(attach(outline, listing, encoding))
+    Ok(attach(outline, listing, joints, Grpc { is_stream: false }))
 }
 
 /// Attaches the listing to its outline. Without any key, the outline is the whole response.
-fn attach<M>(outline: M, listing: Listing, encoding: Grpc) -> Response<M> {
+fn attach<M>(outline: M, listing: Listing, joints: Vec<Vec<u8>>, encoding: Grpc) -> Response<M> {
     let mut response = Response::new(outline);
     if listing.kvs_bytes() > 0 {
         response.extensions_mut().insert(ListingBody {
             listing: Arc::new(listing),
             encoding: Arc::new(encoding),
+            joints: joints.into(),
             first_window: None,
         });
     }
@@ -161,16 +156,11 @@ fn begin_field(number: u32, bytes: usize, out: &mut impl BufMut) {
 }
 
 struct Grpc {
-    joints: Vec<Vec<u8>>,
     /// Whether each window is a `RangeStreamResponse`.
     is_stream: bool,
 }
 
 impl Encoding for Grpc {
-    fn joint(&self, section: usize) -> &[u8] {
-        &self.joints[section]
-    }
-
     fn write_record(&self, record: &[u8], _: bool, out: &mut Frames) -> Result<(), EtcdError> {
         let mut start = [0; FIELD_START_BYTES_MAX];
         let mut unused = &mut start[..];
