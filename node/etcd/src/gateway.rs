@@ -104,7 +104,12 @@ impl Gateway {
         }
         let Ok(mut response) = services.call(request).await;
         let listed = response.extensions_mut().remove::<ListingBody>();
-        let mut responses = Responses::new(response, invalid_request, permit);
+        let mut responses = Responses {
+            early_status: Status::from_header_map(response.headers()),
+            messages: Messages::new(response.into_body()),
+            invalid_request,
+            _permit: permit,
+        };
         if route.streams_responses {
             return Ok(response_stream(responses, Arc::clone(route), reply).await);
         }
@@ -213,19 +218,6 @@ struct Responses {
 }
 
 impl Responses {
-    fn new(
-        response: Response<Body>,
-        invalid_request: Option<Arc<OnceLock<Status>>>,
-        permit: Option<OwnedSemaphorePermit>,
-    ) -> Self {
-        Self {
-            early_status: Status::from_header_map(response.headers()),
-            messages: Messages::new(response.into_body()),
-            invalid_request,
-            _permit: permit,
-        }
-    }
-
     /// The next message; `None` if the call has ended successfully.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let status = match self.messages.next().await {

@@ -130,28 +130,6 @@ impl<IO: AsyncWrite + Unpin> DelayedPingAcks<IO> {
         self.record_sent(slices, sent)
     }
 
-    fn send(
-        &mut self,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        if let [only] = slices
-            && self.hold(only)
-        {
-            return Poll::Ready(Ok(only.len()));
-        }
-        if !self.held.is_empty() && self.cursor.between_frames() && self.should_piggyback(slices) {
-            return self.send_with_held(context, slices);
-        }
-        let io = Pin::new(&mut self.io);
-        let sent = ready!(match slices {
-            [only] => io.poll_write(context, only),
-            several => io.poll_write_vectored(context, several),
-        })?;
-        self.sent_since = self.sent_since.saturating_add(sent);
-        self.record_sent(slices, sent)
-    }
-
     /// Advances the cursor over the first `sent` bytes of `slices`.
     fn record_sent(&mut self, slices: &[IoSlice<'_>], sent: usize) -> Poll<io::Result<usize>> {
         let mut left = sent;
@@ -166,11 +144,11 @@ impl<IO: AsyncWrite + Unpin> DelayedPingAcks<IO> {
 
 impl<IO: AsyncWrite + Unpin> AsyncWrite for DelayedPingAcks<IO> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.send(context, &[IoSlice::new(bytes)])
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -178,7 +156,22 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for DelayedPingAcks<IO> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.send(context, slices)
+        let this = &mut *self;
+        if let [only] = slices
+            && this.hold(only)
+        {
+            return Poll::Ready(Ok(only.len()));
+        }
+        if !this.held.is_empty() && this.cursor.between_frames() && this.should_piggyback(slices) {
+            return this.send_with_held(context, slices);
+        }
+        let io = Pin::new(&mut this.io);
+        let sent = ready!(match slices {
+            [only] => io.poll_write(context, only),
+            several => io.poll_write_vectored(context, several),
+        })?;
+        this.sent_since = this.sent_since.saturating_add(sent);
+        this.record_sent(slices, sent)
     }
 
     fn is_write_vectored(&self) -> bool {
