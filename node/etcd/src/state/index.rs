@@ -35,6 +35,14 @@ pub(crate) struct Rev {
     pub sub: u32,
 }
 
+impl Rev {
+    /// The upper bound of the changes of the revision `main`.
+    pub const fn end_of(main: i64) -> Self {
+        let sub = u32::MAX;
+        Self { main, sub }
+    }
+}
+
 /// One version of a key: where its record is, and the metadata known without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Located {

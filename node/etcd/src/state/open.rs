@@ -73,10 +73,7 @@ fn remove_partial_entry(engine: &dyn Engine, revision: i64) -> Result<(), Machin
     {
         return Ok(());
     }
-    let mut after = records::record_key(Rev {
-        main: revision,
-        sub: u32::MAX,
-    });
+    let mut after = records::record_key(Rev::end_of(revision));
     loop {
         let mut batch = Batch::default();
         let rest = engine.range(

@@ -363,10 +363,7 @@ impl ReadView {
     /// Reads all records of the revisions `from..=to`.
     fn records_between(&self, from: i64, to: i64) -> impl Iterator<Item = Record> {
         let first = records::record_key(Rev { main: from, sub: 0 });
-        let last = records::record_key(Rev {
-            main: to,
-            sub: u32::MAX,
-        });
+        let last = records::record_key(Rev::end_of(to));
         let engine = &self.shared.engine;
         let pairs = engine.range(Bound::Included(&first[..]), Bound::Included(&last[..]));
         pairs.map(|pair| {

@@ -274,10 +274,7 @@ fn convert_records(
 ) -> Result<(u64, Option<i64>), ImportError> {
     let mut count = 0;
     let mut bump = None;
-    let mut last = Rev {
-        main: 0,
-        sub: u32::MAX,
-    };
+    let mut last = Rev::end_of(0);
     for pair in pairs_of(database, KEY_BUCKET)? {
         let (key, value) = pair?;
         let (rev, is_tombstone) = parse_revision(&key)?;

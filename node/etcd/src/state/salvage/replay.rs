@@ -49,12 +49,8 @@ impl Stretch {
                 continue;
             }
             let changes: Records = (0..).map(|sub| Rev { main, sub }).zip(changes).collect();
-            let mut survivors = self.survivors.range(
-                Rev { main, sub: 0 }..Rev {
-                    main: main + 1,
-                    sub: 0,
-                },
-            );
+            let revs = Rev { main, sub: 0 }..=Rev::end_of(main);
+            let mut survivors = self.survivors.range(revs);
             let fits =
                 candidates.contains(&at) && survivors.all(|(rev, kv)| changes.get(rev) == Some(kv));
             let may_be_refused = window.is_restricted || write.may_be_refused();

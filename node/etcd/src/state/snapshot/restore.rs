@@ -131,10 +131,7 @@ impl Restore {
                 ..SnapshotCursor::empty()
             });
             // Records that this sender has compacted or has not applied yet get deleted.
-            let newest = Rev {
-                main: header.revision,
-                sub: u32::MAX,
-            };
+            let newest = Rev::end_of(header.revision);
             cursor.set_through(cursor.through().min(newest));
             cursor.compacted = cursor.compacted.max(header.compacted);
             (cursor.history, cursor.index) = (header.history, header.index);
