@@ -193,7 +193,5 @@ impl<'a> Access<'a> {
 }
 
 fn permit(is_permitted: bool) -> Checked {
-    is_permitted
-        .then_some(())
-        .ok_or(AuthError::PermissionDenied)
+    is_permitted.ok_or(AuthError::PermissionDenied)
 }

@@ -33,10 +33,7 @@ impl From<ReplicationError> for Refused {
 impl Node {
     /// Rejects a call whose result must be current, while the source may be ahead.
     pub(super) fn check_not_mirroring(&self) -> Result<(), EtcdError> {
-        if self.view().is_mirroring() {
-            return Err(EtcdError::Mirroring);
-        }
-        Ok(())
+        (!self.view().is_mirroring()).ok_or(EtcdError::Mirroring)
     }
 
     /// Logs the call's commands, and describes the state after them.

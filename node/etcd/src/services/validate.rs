@@ -18,11 +18,7 @@ pub(super) fn range(request: &RangeRequest) -> Result<(), EtcdError> {
     }
     let known = SortOrder::try_from(request.sort_order).is_ok()
         && SortTarget::try_from(request.sort_target).is_ok();
-    if known {
-        Ok(())
-    } else {
-        Err(EtcdError::InvalidSortOption)
-    }
+    known.ok_or(EtcdError::InvalidSortOption)
 }
 
 pub(super) fn put(request: &PutRequest) -> Result<(), EtcdError> {
@@ -39,11 +35,7 @@ pub(super) fn put(request: &PutRequest) -> Result<(), EtcdError> {
 }
 
 pub(super) fn delete_range(request: &DeleteRangeRequest) -> Result<(), EtcdError> {
-    if request.key.is_empty() {
-        Err(EtcdError::EmptyKey)
-    } else {
-        Ok(())
-    }
+    (!request.key.is_empty()).ok_or(EtcdError::EmptyKey)
 }
 
 pub(super) fn txn(request: &TxnRequest, max_ops: usize) -> Result<(), EtcdError> {
