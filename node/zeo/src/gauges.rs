@@ -6,18 +6,17 @@ use prometheus::{PullingGauge, Registry, Result};
 use standby_zeo_store::Reader;
 
 use crate::clock::time_ahead;
-use crate::metrics::add;
 use crate::shared::Shared;
 
 /// Registers the gauges that are computed at scrape time.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
 pub(crate) fn register_gauges(registry: &Registry, shared: &Arc<Shared>) -> Result<()> {
+    let gauge = |name: &str, help: &str, value: Box<dyn Fn() -> f64 + Send + Sync>| {
+        registry.register(Box::new(PullingGauge::new(name, help, value)?))
+    };
     let from_state = |name: &str, help: &str, value: fn(&Reader) -> f64| {
         let reader = shared.reader.clone();
-        add(
-            registry,
-            PullingGauge::new(name, help, Box::new(move || value(&reader))),
-        )
+        gauge(name, help, Box::new(move || value(&reader)))
     };
     from_state(
         "standby_zeo_objects",
@@ -47,16 +46,9 @@ pub(crate) fn register_gauges(registry: &Registry, shared: &Arc<Shared>) -> Resu
             .into()
     });
     let help = "1 while an import is in progress, so that no pack runs.";
-    add(
-        registry,
-        PullingGauge::new("standby_zeo_import_in_progress", help, importing),
-    )?;
+    gauge("standby_zeo_import_in_progress", help, importing)?;
     let invalidations = Arc::clone(&shared.invalidations);
     let connections = Box::new(move || invalidations.connections() as f64);
     let help = "Registered client connections.";
-    add(
-        registry,
-        PullingGauge::new("standby_zeo_connections", help, connections),
-    )?;
-    Ok(())
+    gauge("standby_zeo_connections", help, connections)
 }

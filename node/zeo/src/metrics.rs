@@ -84,10 +84,7 @@ impl Metrics {
 }
 
 /// Registers a new metric, and returns it.
-pub(crate) fn add<C: Collector + Clone + 'static>(
-    registry: &Registry,
-    metric: Result<C>,
-) -> Result<C> {
+fn add<C: Collector + Clone + 'static>(registry: &Registry, metric: Result<C>) -> Result<C> {
     let metric = metric?;
     registry.register(Box::new(metric.clone()))?;
     Ok(metric)
