@@ -15,41 +15,33 @@ use crate::http::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 use crate::services::node::Node;
 use crate::state::counters;
 
-/// The traffic of all client connections of this process.
-static TRAFFIC: LazyLock<Traffic> = LazyLock::new(|| {
-    let counter = |name, help| IntCounter::new(name, help).expect("the metric name is valid");
-    Traffic {
-        sent: counter(
-            "etcd_network_client_grpc_sent_bytes_total",
-            "Bytes sent to clients.",
-        ),
-        received: counter(
-            "etcd_network_client_grpc_received_bytes_total",
-            "Bytes received from clients.",
-        ),
-    }
+// The traffic of all client connections of this process.
+static SENT: LazyLock<IntCounter> = LazyLock::new(|| {
+    counters::counter(
+        "etcd_network_client_grpc_sent_bytes_total",
+        "Bytes sent to clients.",
+    )
 });
-
-struct Traffic {
-    sent: IntCounter,
-    received: IntCounter,
-}
+static RECEIVED: LazyLock<IntCounter> = LazyLock::new(|| {
+    counters::counter(
+        "etcd_network_client_grpc_received_bytes_total",
+        "Bytes received from clients.",
+    )
+});
 
 /// Counts the traffic of a client connection.
 pub(crate) fn count_traffic(
     io: impl AsyncRead + AsyncWrite + Unpin,
 ) -> impl AsyncRead + AsyncWrite + Unpin {
     let add_to = |bytes: &'static IntCounter| move |data: &[u8]| bytes.inc_by(data.len() as u64);
-    let io = InspectReader::new(io, add_to(&TRAFFIC.received));
-    InspectWriter::new(io, add_to(&TRAFFIC.sent))
+    let io = InspectReader::new(io, add_to(&RECEIVED));
+    InspectWriter::new(io, add_to(&SENT))
 }
 
 /// Registers the counters, and the versions and sizes that `Status` reports.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
 pub(crate) fn register(node: &Node, registry: &Registry) -> Result<()> {
-    registry.register(Box::new(TRAFFIC.sent.clone()))?;
-    registry.register(Box::new(TRAFFIC.received.clone()))?;
-    for counter in counters::ALL {
+    for counter in counters::ALL.into_iter().chain([&SENT, &RECEIVED]) {
         registry.register(Box::new(IntCounter::clone(counter)))?;
     }
     register_progress(node, registry)?;

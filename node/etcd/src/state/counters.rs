@@ -52,6 +52,6 @@ pub(crate) static ALL: [&LazyLock<IntCounter>; 8] = [
     &LEASES_EXPIRED,
 ];
 
-fn counter(name: &str, help: &str) -> IntCounter {
+pub(crate) fn counter(name: &str, help: &str) -> IntCounter {
     IntCounter::new(name, help).expect("the metric name is valid")
 }

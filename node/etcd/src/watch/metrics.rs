@@ -4,14 +4,15 @@ use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, Registry};
 
+use super::core::WatchCounts;
 use super::hub::WatchHub;
+
+/// Picks the count that a gauge shows.
+type Count = fn(WatchCounts) -> usize;
 
 struct WatchMetrics {
     hub: WatchHub,
-    streams: IntGauge,
-    watchers: IntGauge,
-    slow: IntGauge,
-    pending_events: IntGauge,
+    gauges: Vec<(IntGauge, Count)>,
 }
 
 /// Registers the hub's metrics in `registry`.
@@ -19,54 +20,47 @@ struct WatchMetrics {
 /// # Errors
 /// If they are already registered.
 pub fn register_metrics(hub: &WatchHub, registry: &Registry) -> Result<(), prometheus::Error> {
-    registry.register(Box::new(WatchMetrics {
-        hub: hub.clone(),
-        streams: IntGauge::new(
+    let gauge = |name: &str, help: &str, count: Count| {
+        IntGauge::new(name, help).map(|gauge| (gauge, count))
+    };
+    let gauges = vec![
+        gauge(
             "etcd_debugging_mvcc_watch_stream_total",
             "Total number of watch streams.",
+            |counts| counts.streams,
         )?,
-        watchers: IntGauge::new(
+        gauge(
             "etcd_debugging_mvcc_watcher_total",
             "Total number of watchers.",
+            |counts| counts.watchers,
         )?,
-        slow: IntGauge::new(
+        gauge(
             "etcd_debugging_mvcc_slow_watcher_total",
             "Total number of unsynced slow watchers.",
+            |counts| counts.unsynced,
         )?,
-        pending_events: IntGauge::new(
+        gauge(
             "etcd_debugging_mvcc_pending_events_total",
             "Events that wait to be sent to watchers.",
+            |counts| counts.pending_events,
         )?,
-    }))
+    ];
+    let hub = hub.clone();
+    registry.register(Box::new(WatchMetrics { hub, gauges }))
 }
 
 impl Collector for WatchMetrics {
     fn desc(&self) -> Vec<&Desc> {
-        [
-            &self.streams,
-            &self.watchers,
-            &self.slow,
-            &self.pending_events,
-        ]
-        .into_iter()
-        .flat_map(Collector::desc)
-        .collect()
+        let gauges = self.gauges.iter();
+        gauges.flat_map(|(gauge, _)| gauge.desc()).collect()
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
         let counts = self.hub.counts();
-        let shown = [
-            (&self.streams, counts.streams),
-            (&self.watchers, counts.watchers),
-            (&self.slow, counts.unsynced),
-            (&self.pending_events, counts.pending_events),
-        ];
-        for (gauge, count) in shown {
-            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
-        }
-        shown
-            .iter()
-            .flat_map(|(gauge, _)| gauge.collect())
-            .collect()
+        let families = self.gauges.iter().flat_map(|(gauge, count)| {
+            gauge.set(i64::try_from(count(counts)).unwrap_or(i64::MAX));
+            gauge.collect()
+        });
+        families.collect()
     }
 }
