@@ -329,9 +329,10 @@ impl Caller {
         range_end: &Bytes,
         after: i64,
     ) -> Result<i64, Status> {
+        let QueueService { node, hub, .. } = &self.service;
         loop {
             // Watch first, so that no change falls between the lookup and the wait.
-            let watch = self.service.hub.open();
+            let watch = hub.open();
             watch.create(&WatchCreateRequest {
                 key: key.clone(),
                 range_end: range_end.clone(),
@@ -340,17 +341,11 @@ impl Caller {
             if let Some(ItemKind::Rejected(reason)) = watch.take().map(|item| item.kind) {
                 return Err(Status::resource_exhausted(reason));
             }
-            if let Some(revision) = self
-                .service
-                .node
-                .view()
-                .next_change(key, range_end, after)?
-            {
+            if let Some(revision) = node.view().next_change(key, range_end, after)? {
                 return Ok(revision);
             }
-            let mut role = self.service.node.replication().role();
-            let demoted =
-                role.wait_for(|info| !info.role.is_primary() && !self.service.node.forwards());
+            let mut role = node.replication().role();
+            let demoted = role.wait_for(|info| !info.role.is_primary() && !node.forwards());
             tokio::select! {
                 () = watch.woken() => {}
                 _ = demoted => return Err(EtcdError::LeaderChanged.into()),
