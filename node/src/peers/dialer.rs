@@ -12,9 +12,7 @@ use tokio::time::Instant;
 
 use super::network::Dial;
 use super::{PeerContext, connection};
-use crate::limits::{
-    CONNECTION_STABLE_MS, HANDSHAKE_MS, PEER_CONNECT_MS, REDIAL_MAX_MS, REDIAL_MIN_MS,
-};
+use crate::limits::{CONNECTION_STABLE_MS, PEER_CONNECT_MS, REDIAL_MAX_MS, REDIAL_MIN_MS};
 use crate::replication::Command;
 
 /// The peers' addresses, and the URL of the read-write Service.
@@ -149,23 +147,14 @@ async fn dial_and_run<O: Send + 'static, D: Dial>(
     let pressure = &context.shared.pressure;
     let _measured =
         D::endpoints(&stream).map(|endpoints| pressure.measure(&target.name, endpoints));
-    let Some(tls) = &context.tls else {
-        *last_error = LastError::default();
-        connection::run(Arc::clone(context), stream, true, None, None).await;
-        return Ok(started.elapsed());
-    };
-    let limit = Duration::from_millis(HANDSHAKE_MS);
-    match tls.connect(stream, &target.name, limit).await {
-        Ok(stream) => {
-            *last_error = LastError::default();
-            connection::run(Arc::clone(context), stream, true, None, None).await;
-            Ok(started.elapsed())
-        }
-        Err(error) => {
-            last_error.log_if_new(target, address, &error);
-            Err(Refused(false))
-        }
-    }
+    let stream = context.secure(stream, &target.name).await;
+    let stream = stream.map_err(|error| {
+        last_error.log_if_new(target, address, &error);
+        Refused(false)
+    })?;
+    *last_error = LastError::default();
+    connection::run(Arc::clone(context), stream, true, None, None).await;
+    Ok(started.elapsed())
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use futures::SinkExt;
 use futures::future::join_all;
 use standby_core::{Epoch, Index, Message, NodeId};
 use standby_store::volume::PeerAddress;
-use tokio::io::AsyncWrite;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::codec::FramedWrite;
@@ -20,7 +19,7 @@ use super::connection::{self, CloseReason};
 use super::dialer::{Addresses, connect};
 use super::network::Tcp;
 use super::{PeerContext, wire};
-use crate::limits::{HANDSHAKE_MS, LOSS_PROBE_EVERY_MS, PRESSURE_EVERY_MS};
+use crate::limits::{LOSS_PROBE_EVERY_MS, PRESSURE_EVERY_MS};
 use crate::pressure::Endpoints;
 
 const PAUSE: Duration = Duration::from_millis(PRESSURE_EVERY_MS);
@@ -67,19 +66,12 @@ async fn keep_probing<O>(context: &PeerContext<O>, peer: &PeerAddress) {
     }
 }
 
+/// Sends packets until the connection fails. If the peer vanishes, the socket's own timeout ends it.
 async fn probe<O>(context: &PeerContext<O>, peer: &PeerAddress) -> Result<(), CloseReason> {
     let stream = connect(&Tcp, &peer.peer).await?;
     let pressure = &context.shared.pressure;
     let _measured = Endpoints::of(&stream).map(|endpoints| pressure.measure(&peer.name, endpoints));
-    let limit = Duration::from_millis(HANDSHAKE_MS);
-    match &context.tls {
-        Some(tls) => send_packets(tls.connect(stream, &peer.name, limit).await?).await,
-        None => send_packets(stream).await,
-    }
-}
-
-/// Sends packets until the connection fails. If the peer vanishes, the socket's own timeout ends it.
-async fn send_packets(stream: impl AsyncWrite + Unpin) -> Result<(), CloseReason> {
+    let stream = context.secure(stream, &peer.name).await?;
     let packet = wire::encode(&Message::Ack {
         epoch: Epoch(0),
         durable: Index(0),

@@ -18,16 +18,20 @@ pub mod wire;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use standby_core::replica::{Input, SessionId};
 use standby_core::{Epoch, Index, Position};
 use standby_store::log::LogError;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio_rustls::client::TlsStream;
+use tokio_util::either::Either;
 
 use self::connection::{CloseReason, SHUTTING_DOWN};
-use crate::limits::APPEND_BYTES;
+use crate::limits::{APPEND_BYTES, HANDSHAKE_MS};
 use crate::replication::{ApplyJob, Command, Shared, Tail, TailFrames};
-use crate::tls::Tls;
+use crate::tls::{Tls, TlsError};
 
 /// The node state that peer connections use.
 pub struct PeerContext<O> {
@@ -52,6 +56,20 @@ impl<O> PeerContext<O> {
 
     fn send(&self, command: Command) -> Result<(), CloseReason> {
         self.driver.send(command).map_err(|_| SHUTTING_DOWN.into())
+    }
+
+    /// Starts TLS on a connection to the node `name`, unless peers use plaintext.
+    async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        stream: S,
+        name: &str,
+    ) -> Result<Either<S, Box<TlsStream<S>>>, TlsError> {
+        let Some(tls) = &self.tls else {
+            return Ok(Either::Left(stream));
+        };
+        let limit = Duration::from_millis(HANDSHAKE_MS);
+        let stream = tls.connect(stream, name, limit).await?;
+        Ok(Either::Right(Box::new(stream)))
     }
 
     /// Reads a batch of entries for another node, as [`Tail::frames`] does.

@@ -23,7 +23,7 @@ use super::connection::{self, CloseReason};
 use super::dialer::{Addresses, connect};
 use super::network::Dial;
 use super::wire::{self, Extension, Packet};
-use crate::limits::{HANDSHAKE_MS, VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
+use crate::limits::{VIEW_QUERY_AFTER_MS, VIEW_QUERY_EVERY_MS};
 use crate::replication::Command;
 
 /// The identity that queries are sent with.
@@ -111,11 +111,7 @@ impl Querier {
         let stream = connect(network, &peer.peer).await?;
         let supports = Extension::Supports(context.shared.setup.capabilities.clone());
         let hello = wire::encode_extended(&Message::Hello(self.hello(status)), supports);
-        let limit = Duration::from_millis(HANDSHAKE_MS);
-        let view = match &context.tls {
-            Some(tls) => exchange(tls.connect(stream, &peer.name, limit).await?, hello).await?,
-            None => exchange(stream, hello).await?,
-        };
+        let view = exchange(context.secure(stream, &peer.name).await?, hello).await?;
         if view.epoch > own {
             tracing::info!(from = peer.name, %view, "learned a later view from another node");
             let input = Input::View {
