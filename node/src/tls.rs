@@ -14,12 +14,13 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
-use standby_interface::SiteSecrets;
 use standby_interface::tls::{
     ClientVerifier, Guarded, Origin, PemError, PemFile, Roots, ServerVerifier, Trust, certificate,
 };
+use standby_interface::{SiteSecrets, Slot};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use tokio_util::either::Either;
 
 pub use self::clients::ClientPortTls;
 pub use self::feed::{CertifiedSite, SiteCredential};
@@ -171,7 +172,7 @@ impl Tls {
 
     /// Accepts a connection whose peer must present a certificate from the cluster's CA, for one of the
     /// `admitted` names. Also returns all DNS names in that certificate.
-    pub async fn accept_mutual<S: AsyncRead + AsyncWrite + Unpin>(
+    async fn accept_mutual<S: AsyncRead + AsyncWrite + Unpin>(
         &self,
         stream: S,
         admitted: &[&'static str],
@@ -206,6 +207,28 @@ impl Tls {
             Err(_) => Err(TlsError::Slow(limit.as_millis())),
         }
     }
+}
+
+/// An accepted connection, and the names in its certificate unless the port uses plaintext.
+type Authenticated<S> = (Either<S, Box<Accepted<S>>>, Option<Vec<String>>);
+
+/// Accepts a peer with one of the `admitted` identities, or any peer without `tls`. Returns `None`
+/// if the handshake was evicted, or failed, which is logged as `rejection`.
+pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
+    tls: Option<&Tls>,
+    stream: S,
+    handshake: Slot,
+    admitted: &[&'static str],
+    rejection: &str,
+) -> Option<Authenticated<S>> {
+    let Some(tls) = tls else {
+        return Some((Either::Left(stream), None));
+    };
+    let eviction = handshake.eviction();
+    let accepting = tls.accept_mutual(stream, admitted);
+    let accepted = eviction.run_until_cancelled(accepting).await?;
+    let (stream, names) = accepted.inspect_err(|error| error.log(rejection)).ok()?;
+    Some((Either::Right(Box::new(stream)), Some(names)))
 }
 
 /// A directory of PEM files, and the flag that names it.

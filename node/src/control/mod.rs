@@ -22,7 +22,7 @@ use tokio_util::task::TaskTracker;
 pub use self::mirror::MirrorTarget;
 pub use self::session::{CloseReason, Session};
 use crate::limits::{CONTROL_SESSIONS_MAX, HANDSHAKES_MAX};
-use crate::tls::Tls;
+use crate::tls::{Tls, authenticate};
 
 /// The process behind a control port: a node, an archiver or a mirror.
 pub trait Responder: Send + Sync + 'static {
@@ -100,34 +100,22 @@ async fn serve_one(
 ) {
     // This fails only on a socket that is about to close.
     let _ = stream.set_nodelay(true);
-    let Some(tls) = tls else {
-        drop(handshake);
-        return run_session(slots, session.respond(stream)).await;
-    };
     let admitted = [identity::OPERATOR, identity::MIRROR];
-    let eviction = handshake.eviction();
-    let authenticated = eviction
-        .run_until_cancelled(tls.accept_mutual(stream, &admitted))
-        .await;
-    drop(handshake);
-    match authenticated {
-        Some(Ok((stream, names))) if names.iter().any(|name| name == identity::OPERATOR) => {
-            run_session(slots, session.respond(stream)).await;
-        }
-        Some(Ok((stream, _))) => run_session(slots, session.respond_to_mirror(stream)).await,
-        Some(Err(error)) => error.log("rejected a control connection"),
-        None => {}
-    }
-}
-
-async fn run_session(slots: &Semaphore, session: impl Future<Output = Result<(), CloseReason>>) {
+    let rejection = "rejected a control connection";
+    let peer = authenticate(tls, stream, handshake, &admitted, rejection).await;
+    let Some((stream, names)) = peer else { return };
     let Ok(_slot) = slots.try_acquire() else {
         return rate_limited!(tracing::warn!(
             limit = CONTROL_SESSIONS_MAX,
             "too many control connections"
         ));
     };
-    match session.await {
+    let ended = if names.is_none_or(|names| names.iter().any(|name| name == identity::OPERATOR)) {
+        session.respond(stream).await
+    } else {
+        session.respond_to_mirror(stream).await
+    };
+    match ended {
         Ok(()) => tracing::debug!("the operator disconnected"),
         Err(error) => {
             rate_limited!(per error.to_string(), tracing::info!(%error, "closed a control session"));

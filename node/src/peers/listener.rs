@@ -13,6 +13,7 @@ use super::network::Accept;
 use super::{PeerContext, connection};
 use crate::limits::{HANDSHAKES_MAX, PEER_CONNECTIONS_MAX};
 use crate::pressure::Endpoints;
+use crate::tls::authenticate;
 
 /// Accepts connections until `shutdown`.
 pub async fn run<O: Send + 'static, A: Accept>(
@@ -46,32 +47,15 @@ async fn serve<O, S>(
     O: Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let Some(tls) = &context.tls else {
-        drop(handshake);
-        let connection = connection::run(context, stream, false, None, endpoints);
-        return run_in_slot(slots, connection).await;
-    };
-    let eviction = handshake.eviction();
-    let authenticated = eviction
-        .run_until_cancelled(tls.accept_mutual(stream, &[identity::NODE]))
-        .await;
-    drop(handshake);
-    match authenticated {
-        Some(Ok((stream, names))) => {
-            let connection = connection::run(context, stream, false, Some(names), endpoints);
-            run_in_slot(slots, connection).await;
-        }
-        Some(Err(error)) => error.log("rejected a peer connection"),
-        None => {}
-    }
-}
-
-async fn run_in_slot(slots: &Semaphore, connection: impl Future<Output = ()>) {
+    let rejection = "rejected a peer connection";
+    let tls = context.tls.as_ref();
+    let peer = authenticate(tls, stream, handshake, &[identity::NODE], rejection).await;
+    let Some((stream, names)) = peer else { return };
     let Ok(_slot) = slots.try_acquire() else {
         return rate_limited!(tracing::warn!(
             limit = PEER_CONNECTIONS_MAX,
             "too many peer connections"
         ));
     };
-    connection.await;
+    connection::run(context, stream, false, names, endpoints).await;
 }
