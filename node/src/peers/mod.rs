@@ -129,7 +129,7 @@ pub(crate) mod testing {
         let context = PeerContext {
             driver,
             apply_jobs,
-            tail: Arc::new(Tail::new(reader)),
+            tail: Arc::new(Tail::new(reader, None)),
             shared: Arc::new(Shared::new(Index(0))),
             tls: None,
             sessions: AtomicU64::new(0),

@@ -30,21 +30,14 @@ pub struct TailFrames {
 }
 
 impl Tail {
-    /// An empty tail for `log`.
+    /// An empty tail for `log`, within its share of the memory `limit`.
     #[must_use]
-    pub fn new(log: LogReader) -> Self {
+    pub fn new(log: LogReader, limit: Option<u64>) -> Self {
         Self {
             log,
-            max_bytes: TAIL_BYTES,
+            max_bytes: super::memory::buffer_bytes(limit, TAIL_BYTES),
             entries: RwLock::default(),
         }
-    }
-
-    /// Shrinks the tail to its share of the memory `limit`.
-    #[must_use]
-    pub fn within(mut self, limit: Option<u64>) -> Self {
-        self.max_bytes = super::memory::buffer_bytes(limit, TAIL_BYTES);
-        self
     }
 
     /// Adds entries that are being appended to the log. Evicts old entries, but only once the log

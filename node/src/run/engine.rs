@@ -283,7 +283,7 @@ fn start_threads<I: Interface>(
     let (driver, inbox) = mpsc::unbounded_channel();
     let (log_jobs, log_inbox) = jobs()?;
     let (apply_jobs, apply_inbox) = jobs()?;
-    let tail = Arc::new(Tail::new(parts.reader.clone()).within(shared.memory.limit));
+    let tail = Arc::new(Tail::new(parts.reader.clone(), shared.memory.limit));
     let proposals = Arc::new(Proposals::default());
     let known = parts.stored.as_ref();
     let known = known.map(|stored| (stored.peers.clone(), stored.client_url.clone()));

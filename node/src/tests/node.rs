@@ -237,7 +237,7 @@ fn start_threads(
     tasks: &mut JoinSet<()>,
 ) -> turmoil::Result<(RunningNode, ForPeers)> {
     let shared = found.shared;
-    let tail = Arc::new(Tail::new(found.reader.clone()));
+    let tail = Arc::new(Tail::new(found.reader.clone(), None));
     let proposals = Arc::new(Proposals::default());
     let (driver, inbox) = unbounded_channel();
     let (log_jobs, log_inbox) = unbounded_channel();

@@ -35,7 +35,7 @@ fn driver_on(reader: LogReader) -> Driver<()> {
         proposals: Arc::default(),
         log_jobs: unbounded_channel().0,
         apply_jobs: unbounded_channel().0,
-        tail: Arc::new(Tail::new(reader)),
+        tail: Arc::new(Tail::new(reader, None)),
         shared: Arc::new(Shared::new(Index(0))),
         clock,
         role: watch::Sender::new(role),

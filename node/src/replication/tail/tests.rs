@@ -15,7 +15,7 @@ fn tail(dir: &std::path::Path) -> Tail {
         ..LogOptions::default()
     };
     let (_writer, reader, _) = Log::open(dir, options).expect("open a new log");
-    Tail::new(reader)
+    Tail::new(reader, None)
 }
 
 async fn sent(tail: &Tail, after: Position, epoch: u64, through: u64) -> Option<Index> {
