@@ -210,10 +210,7 @@ impl SegmentPool {
                 needed_bytes: self.segment_bytes,
             };
         }
-        LogError::Io {
-            operation: "preallocate a segment file",
-            source,
-        }
+        LogError::io("preallocate a segment file")(source)
     }
 }
 

@@ -318,10 +318,6 @@ pub(super) fn lock(path: &Path) -> Result<File, VolumeError> {
         Err(TryLockError::WouldBlock) => Err(VolumeError::InUse {
             path: path.to_owned(),
         }),
-        Err(TryLockError::Error(source)) => Err(VolumeError::Io {
-            operation: "lock",
-            path: name,
-            source,
-        }),
+        Err(TryLockError::Error(source)) => Err(VolumeError::io("lock", &name)(source)),
     }
 }

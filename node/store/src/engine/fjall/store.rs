@@ -113,11 +113,7 @@ impl Keyspaces {
         journal.commit(database, batch)
     }
 
-    pub fn range<'a>(
-        &self,
-        snapshot: &Snapshot,
-        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
-    ) -> PairIter<'a> {
+    pub fn range<'a>(&self, snapshot: &Snapshot, (from, to): Bounds<'_>) -> PairIter<'a> {
         if is_empty_range(from, to) {
             return Box::new(std::iter::empty());
         }
@@ -131,7 +127,7 @@ impl Keyspaces {
     pub fn last(
         &self,
         snapshot: &Snapshot,
-        (from, to): (Bound<&[u8]>, Bound<&[u8]>),
+        (from, to): Bounds<'_>,
     ) -> Result<Option<Pair>, EngineError> {
         if is_empty_range(from, to) {
             return Ok(None);
