@@ -5,7 +5,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::limits::MACOS_OPEN_FILES_MAX;
 
-/// Sets the panic hook, the open file limit and the TLS provider.
+/// Sets the panic hook and the open file limit, and disables huge pages.
 pub(super) fn prepare() {
     abort_on_panic();
     disable_huge_pages();
