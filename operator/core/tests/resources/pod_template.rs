@@ -197,7 +197,7 @@ fn a_template_needs_the_objects_that_the_kubelet_waits_for() {
     });
     let cluster = valid_with(&template(&spec));
     let references = cluster.pod.template.references().into_iter();
-    let references = references.map(|it| format!("{} {} {:?}", it.kind, it.name, it.keys));
+    let references = references.map(|to| format!("{:?} {} {:?}", to.kind, to.name, to.keys));
     assert_eq!(
         references.collect::<Vec<_>>(),
         [
