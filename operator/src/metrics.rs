@@ -103,7 +103,8 @@ impl Metrics {
         registry.register(Box::new(
             prometheus::process_collector::ProcessCollector::for_self(),
         ))?;
-        let counters = |name, help, label| IntCounterVec::new(Opts::new(name, help), &[label]);
+        let counters =
+            |name, help, labels: &[&str]| IntCounterVec::new(Opts::new(name, help), labels);
         let metrics = Self {
             is_leader: IntGauge::new(
                 "standby_operator_is_leader",
@@ -116,7 +117,7 @@ impl Metrics {
             failovers: counters(
                 "standby_operator_failovers_total",
                 "Failovers and switchovers, by fault",
-                "fault",
+                &["fault"],
             )?,
             views_recorded: IntCounter::new(
                 "standby_operator_views_recorded_total",
@@ -125,7 +126,7 @@ impl Metrics {
             reconcile_errors: counters(
                 "standby_operator_reconcile_errors_total",
                 "Failed reconcile steps",
-                "step",
+                &["step"],
             )?,
             failover_steps: HistogramVec::new(
                 HistogramOpts::new(

@@ -82,15 +82,10 @@ pub(crate) struct Measured<S> {
 impl<S> Measured<S> {
     /// Wraps `service`, and registers its metrics.
     pub(crate) fn new(service: S, registry: &Registry) -> prometheus::Result<Self> {
-        let labels = ["grpc_type", "grpc_service", "grpc_method"];
-        let counter = |name: &str, help: &str| -> prometheus::Result<IntCounterVec> {
-            let counter = IntCounterVec::new(Opts::new(name, help), &labels)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok(counter)
-        };
-        let started = counter("grpc_server_started_total", "Calls started.")?;
-        let received = counter("grpc_server_msg_received_total", "Messages received.")?;
-        let sent = counter("grpc_server_msg_sent_total", "Messages sent.")?;
+        let started = IntCounterVec::new(
+            Opts::new("grpc_server_started_total", "Calls started."),
+            &["grpc_type", "grpc_service", "grpc_method"],
+        )?;
         let handled = IntCounterVec::new(
             Opts::new("grpc_server_handled_total", "Calls ended, by status code."),
             &["grpc_type", "grpc_service", "grpc_method", "grpc_code"],
@@ -98,8 +93,19 @@ impl<S> Measured<S> {
         let durations = HistogramVec::new(
             HistogramOpts::new("grpc_server_handling_seconds", "Duration of unary calls.")
                 .buckets(exponential_buckets(0.000_125, 2.0, 17)?),
-            &labels,
+            &["grpc_type", "grpc_service", "grpc_method"],
         )?;
+        let messages = |name, help| {
+            IntCounterVec::new(
+                Opts::new(name, help),
+                &["grpc_type", "grpc_service", "grpc_method"],
+            )
+        };
+        let received = messages("grpc_server_msg_received_total", "Messages received.")?;
+        let sent = messages("grpc_server_msg_sent_total", "Messages sent.")?;
+        registry.register(Box::new(received.clone()))?;
+        registry.register(Box::new(sent.clone()))?;
+        registry.register(Box::new(started.clone()))?;
         registry.register(Box::new(handled.clone()))?;
         registry.register(Box::new(durations.clone()))?;
         let methods = METHODS.iter().map(|&(ref path, kind)| {
