@@ -12,7 +12,7 @@ type Count = fn(WatchCounts) -> usize;
 
 struct WatchMetrics {
     hub: WatchHub,
-    gauges: Vec<(IntGauge, Count)>,
+    gauges: [(IntGauge, Count); 4],
 }
 
 /// Registers the hub's metrics in `registry`.
@@ -23,7 +23,7 @@ pub fn register_metrics(hub: &WatchHub, registry: &Registry) -> Result<(), prome
     let gauge = |name: &str, help: &str, count: Count| {
         IntGauge::new(name, help).map(|gauge| (gauge, count))
     };
-    let gauges = vec![
+    let gauges = [
         gauge(
             "etcd_debugging_mvcc_watch_stream_total",
             "Total number of watch streams.",
