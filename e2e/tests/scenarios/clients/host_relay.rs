@@ -33,7 +33,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let db = env.database("db").await?;
     let nodes = api.shell(namespace, NODES).await?;
 
-    db.patch_spec(&json!({"relay": {}})).await?;
+    // A fallback's endpoint would hide a host that has no relay.
+    db.patch_spec(&json!({"relay": {"fallback": "Disabled"}}))
+        .await?;
     db.wait_for_reason("RelayReady", RelayReason::Running.as_str())
         .await?;
     let mut records = Records::new(100);

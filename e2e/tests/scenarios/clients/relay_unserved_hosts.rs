@@ -45,8 +45,9 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         "amd64"
     };
     let template = json!({"spec": {"nodeSelector": {"kubernetes.io/arch": architecture}}});
-    db.patch_spec(&json!({"relay": {"podTemplate": template, "memberPorts": env.member_ports}}))
-        .await?;
+    let relay =
+        json!({"fallback": "Disabled", "podTemplate": template, "memberPorts": env.member_ports});
+    db.patch_spec(&json!({"relay": relay})).await?;
     let unserved = format!("clients on {full_name}, {fargate_name}, other cannot connect");
     wait_for_message(&db, &["1 of 2 selected hosts", &unserved]).await?;
     db.wait_for_reason("RelayReady", RelayReason::HostsNotReady.as_str())
