@@ -7,25 +7,29 @@ use std::time::Duration;
 use kube::ResourceExt;
 use standby_api::addresses::MEMBER_PORTS;
 use standby_e2e::cluster::layout::HOSTS;
-use standby_e2e::database::{Database, MEMBER_RELAY, NODE_CONTAINER};
+use standby_e2e::database::{Database, NODE_CONTAINER, manifest};
 use standby_e2e::error::Result;
 use standby_e2e::failover::{WRITES_AROUND, switch_over_to};
 use standby_e2e::faults::{self, host_of};
 use standby_e2e::limits::CLUSTER_READY_TIMEOUT;
 use standby_e2e::load::checked::CheckedWorkload;
-use standby_e2e::load::etcd::robustness::{MIXES, RobustnessLoad, plaintext_manifest};
+use standby_e2e::load::etcd::robustness::{MIXES, RobustnessLoad};
 use standby_workload::Load;
 
 use crate::runner::TestEnv;
 use crate::support::relays::{relay_on, wait_for_relay_metric};
 
 pub const TIMEOUT: Duration = Duration::from_mins(10);
+/// The traffic has no TLS, so a policy would restrict its clients, and the relay would never step
+/// aside. The small CPU request lets the neighbor starve the relay.
+const SPEC: &str = "  tls: {client: Disabled}
+  networkPolicy: {enabled: false}
+  relay: {memberPorts: true, resources: {requests: {cpu: 10m, memory: 8Mi}}}
+";
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let cluster = &env.cluster;
-    let db = env
-        .database_with(&(plaintext_manifest("db") + MEMBER_RELAY))
-        .await?;
+    let db = env.database_with(&(manifest("db") + SPEC)).await?;
     db.wait_for_relays().await?;
     let host = cluster.host(HOSTS[0]);
     let load = RobustnessLoad::on_member_ports(&db, MIXES[0], host).await?;

@@ -1,5 +1,5 @@
-//! A relay that gets only the CPU time that it requests is not restarted. A stopped one is, which
-//! also ends its open connections.
+//! A relay that gets only a tenth of the CPU time that it requests is not restarted. A stopped one
+//! is, which also ends its open connections.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use standby_e2e::faults;
 use crate::runner::TestEnv;
 use crate::support::relays::{RELAY_CONTAINER, Relayed, restarts};
 
-const REQUESTED_MILLICORES: u64 = 10;
+const STARVED_MILLICORES: u64 = 10;
 /// Several times as long as the kubelet takes to restart a stopped relay.
 const STARVED_FOR: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
@@ -17,7 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 pub async fn run(env: &TestEnv) -> Result<()> {
     let relayed = Relayed::start(env).await?;
     let relay = relayed.relay().await?;
-    let starved = faults::starve(&env.cluster, &relay, RELAY_CONTAINER, REQUESTED_MILLICORES)?;
+    let starved = faults::starve(&env.cluster, &relay, RELAY_CONTAINER, STARVED_MILLICORES)?;
     tokio::time::sleep(STARVED_FOR).await;
     starved.undo();
     let restarted = restarts(&relayed.relay().await?);
