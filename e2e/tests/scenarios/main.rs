@@ -230,7 +230,7 @@ scenarios! {
     failover::fence: AllFailures,
     lifecycle::pause: AllFailures,
     failover::manual_mode: AllFailures,
-    failover::hosts_lost_permanently: AllFailures.both_interfaces(),
+    failover::hosts_lost_permanently: AllFailures.both_interfaces().timeout(support::troubleshooting::TIMEOUT),
     failover::loss_behind_partition: Full.etcd_only(),
     failover::promote_with_loss: AllFailures.etcd_only(),
     // A backup taken during the previous cleanup would bring back pods that no longer run.

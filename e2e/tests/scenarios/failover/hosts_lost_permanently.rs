@@ -1,11 +1,13 @@
 //! All hosts but the primary's are permanently lost, with their volumes. Writes pause until the
-//! administrator deletes their Nodes and a new node is resynced on the remaining host.
+//! administrator deletes their Nodes and a new node is resynced on the remaining host. Once there
+//! are other hosts again, the copies move apart, and the primary stays.
 
 use standby_e2e::error::Result;
-use standby_e2e::faults::host_of;
+use standby_e2e::faults::{self, host_of};
 use standby_e2e::fixture::STALL_US;
 use standby_e2e::operator::pin_operator_to;
 
+use crate::lifecycle::quotas_and_one_host::wait_until_apart;
 use crate::runner::TestEnv;
 use crate::support::troubleshooting::{HOST_LOST, delete_node};
 
@@ -26,6 +28,11 @@ pub async fn run(env: &TestEnv) -> Result<()> {
         fixture.db.wait_for_replacement(pod).await?;
     }
     fixture.wait_for_writes("all other hosts lost").await?;
+    fixture.expect_same_primary().await?;
+
+    // A move replaces a node, which must not happen while the checker reads every node's history.
+    faults::heal(cluster).await?;
+    wait_until_apart(&fixture.db).await?;
     fixture.expect_same_primary().await?;
     fixture.finish().await.map(drop)
 }

@@ -62,7 +62,8 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     Ok(())
 }
 
-async fn wait_until_apart(db: &Database<'_>) -> Result<()> {
+/// Waits until each node has a host of its own, and the cluster can fail over.
+pub async fn wait_until_apart(db: &Database<'_>) -> Result<()> {
     db.wait_for_status("a host for each node", POD_REPLACED_TIMEOUT, |status| {
         let healthy = status.nodes.iter().filter(|node| node.healthy);
         let hosts: BTreeSet<_> = healthy.filter_map(|node| node.host.as_ref()).collect();

@@ -35,7 +35,7 @@ impl Store {
     }
 
     /// The manual's sample, pointed at this server. Tests delete the cluster, and give the manifest to
-    /// older releases, so it lacks the fields that prevent that. It has no CPU requests either, because
+    /// older releases, so it lacks the fields that prevent that. It has the default resources, because
     /// several restored clusters must fit on the hosts.
     pub fn sample(&self) -> String {
         let (head, rest) = SAMPLE
