@@ -14,6 +14,13 @@ use crate::runner::TestEnv;
 const CONTAINERS: &str = "kubectl get pods -l standby.dev/cluster=db \
     -o 'jsonpath={.items[*].status.containerStatuses[*].containerID}'";
 const OTHER_NAMESPACE: &str = "standby-moved";
+/// The admission policies that outlive a release.
+const KEPT_POLICIES: [&str; 4] = [
+    "protect-clusters",
+    "protect-namespaces",
+    "protect-volumes",
+    "retained-volumes",
+];
 
 pub async fn run(env: &TestEnv) -> Result<()> {
     let api = &env.cluster.api;
@@ -48,10 +55,10 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let checked: Result<()> = checked.await;
     move_operator(env, OTHER_NAMESPACE, OPERATOR_NAMESPACE, &values).await?;
     let policies = "validatingadmissionpolicybindings,validatingadmissionpolicies";
-    let [clusters, namespaces] = ["clusters", "namespaces"]
-        .map(|kind| format!("{RELEASE}-{OTHER_NAMESPACE}-protect-{kind}"));
-    api.kubectl(&["delete", policies, &clusters, &namespaces])
-        .await?;
+    for kept in KEPT_POLICIES {
+        let name = format!("{RELEASE}-{OTHER_NAMESPACE}-{kept}");
+        api.kubectl(&["delete", policies, &name]).await?;
+    }
     checked?;
     fixture.finish().await.map(drop)
 }
