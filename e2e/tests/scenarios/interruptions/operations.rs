@@ -61,7 +61,13 @@ impl Operation {
         match self {
             Self::ScaleUp => spec["instances"] = json!(4),
             Self::ScaleDown => spec["instances"] = json!(2),
-            Self::Update => spec["resources"] = json!({"requests": {"memory": "200Mi"}}),
+            Self::Update => {
+                // An apply keeps each amount of the stored default that it does not name.
+                spec["resources"] = json!({
+                    "requests": {"cpu": "100m", "memory": "200Mi"},
+                    "limits": {"memory": "1Gi"},
+                });
+            }
             Self::ChangeStorageClass => {
                 spec["storage"]["storageClassName"] = json!(STORAGE_CLASSES[1]);
             }
