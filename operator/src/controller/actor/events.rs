@@ -142,13 +142,32 @@ impl Actor {
         let recorder = Recorder::new(client, reporter);
         let send = async move {
             tokio::time::sleep(ms(EVENT_DELAY_MS)).await;
-            let sent = recorder.publish(&event, &reference);
-            if let Err(error) = call_api(BACKGROUND, "send an Event", sent).await {
+            if let Err(error) = publish(&recorder, &event, &reference).await {
                 warn!(%error, "failed to send an Event");
             }
             drop(permit);
         };
         tokio::spawn(send.in_current_span());
+    }
+}
+
+/// An Event is named after the time at which it is sent, so two that are sent at once can get the
+/// same name. A second attempt has a new one.
+async fn publish(
+    recorder: &Recorder,
+    event: &events::Event,
+    cluster: &ObjectReference,
+) -> Result<(), ApiError> {
+    let send = || {
+        call_api(
+            BACKGROUND,
+            "send an Event",
+            recorder.publish(event, cluster),
+        )
+    };
+    match send().await {
+        Err(error) if error.is_conflict() => send().await,
+        sent => sent,
     }
 }
 

@@ -1,4 +1,5 @@
 use super::*;
+use crate::test_support::{failure, serve, serve_echo, server};
 
 fn rejection(code: u16, reason: &str, message: &str) -> ApiError {
     let status = Status::failure(message, reason).with_code(code);
@@ -43,4 +44,25 @@ fn failures_are_classified_for_the_reconciler() {
     assert_eq!(timeout.kind, FailureKind::NoResponse);
     let reason = timeout.event.map(|event| event.reason);
     assert_eq!(reason, Some(EventReason::ApiServerSlow));
+}
+
+#[tokio::test]
+async fn an_event_whose_name_is_taken_is_sent_again() {
+    let (client, mut server) = server("default");
+    let recorder = Recorder::new(client, "standby-operator".into());
+    let event = events::Event {
+        type_: events::EventType::Normal,
+        reason: "Created".into(),
+        note: Some("created db-1".into()),
+        action: "Created".into(),
+        secondary: None,
+    };
+    let cluster = ObjectReference::default();
+    let api_server = async {
+        serve(&mut server, 409, failure(409, "AlreadyExists")).await;
+        serve_echo(&mut server).await.1
+    };
+    let (sent, stored) = tokio::join!(publish(&recorder, &event, &cluster), api_server);
+    sent.unwrap();
+    assert_eq!(stored["note"], "created db-1");
 }
