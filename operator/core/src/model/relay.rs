@@ -20,7 +20,7 @@ pub struct RelayFacts {
     pub starved: BTreeMap<IpAddr, String>,
     /// The CPU limit of those relays, if any of them has one.
     pub cpu_limit: Option<String>,
-    /// Whether `networkPolicy.clientsFrom` applies. A client in a host's network can then reach its
+    /// Whether the `NetworkPolicy` restricts clients. A client in a host's network can then reach its
     /// relay but no node on another host, so a working relay must not step aside.
     pub restricts_clients: bool,
 }
