@@ -27,7 +27,9 @@ use crate::backups;
 use crate::cluster::Cluster;
 use crate::database::Database;
 use crate::error::{Result, ensure};
+use crate::faults::{self, FaultGuard};
 use crate::interface::Interface;
+use crate::operator::{OPERATOR_CONTAINER, operator_pods};
 use crate::plugin::Plugin;
 use crate::progress::Progress;
 
@@ -40,6 +42,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_mins(5);
 /// A switchover may fail the requests that it interrupts, which stay far below this share.
 const FAILED_PERCENT_MAX: u64 = 2;
+
+/// Each host offers all the machine's CPUs, but shares them with two others, the control plane and
+/// the clients, and leaves a third of its share to its own processes. So when all are busy, a pod gets
+/// its CPU request divided by about this.
+const CPU_OVERCOMMITMENT: u64 = 8;
 
 /// What a soak has seen.
 #[derive(Debug, Default, Serialize)]
@@ -94,6 +101,7 @@ pub async fn run(
     duration: Duration,
     progress: &Progress,
 ) -> Result<Results> {
+    let _weights = honor_operator_requests(cluster).await?;
     let mut listener = Listener::new(cluster, namespace)?;
     let store = backups::start_store(cluster, namespace).await?;
     let create = async |sample: &str| {
@@ -124,6 +132,15 @@ pub async fn run(
         .chain(results.usage.problems())
         .collect();
     Ok(results)
+}
+
+/// Gives the operators the CPU time that they request, as a real host would. Otherwise each minute's
+/// backups and verifications cost the leader its lease.
+async fn honor_operator_requests(cluster: &Cluster) -> Result<Vec<FaultGuard>> {
+    let pods = operator_pods(cluster).await?;
+    let raise =
+        |pod| faults::raise_cpu_weight(cluster, pod, OPERATOR_CONTAINER, CPU_OVERCOMMITMENT);
+    pods.iter().map(raise).collect()
 }
 
 struct Soak<'a> {

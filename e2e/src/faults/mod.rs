@@ -50,7 +50,8 @@ pub use self::packets::{
     silence_relayed_connections,
 };
 pub use self::process::{
-    configure_kubelet, kill_container, starve, stop_container, stop_host, stop_kubelet,
+    configure_kubelet, kill_container, raise_cpu_weight, starve, stop_container, stop_host,
+    stop_kubelet,
 };
 pub use self::wan::{TrafficMeter, WanLink};
 pub use self::webhook::delay_api_writes;

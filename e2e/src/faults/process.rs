@@ -1,5 +1,7 @@
 //! Process faults: SIGKILL, SIGSTOP, CPU starvation, and other settings of a kubelet.
 
+use std::path::PathBuf;
+
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use rustix::process::Signal;
@@ -101,6 +103,35 @@ fn stop(processes: Vec<i32>) -> FaultGuard {
     })
 }
 
+/// Gives a pod `factor` times its weight among the pods of its host.
+pub fn raise_cpu_weight(
+    cluster: &Cluster,
+    pod: &Pod,
+    container: &str,
+    factor: u64,
+) -> Result<FaultGuard> {
+    let name = if cgroup::is_unified() {
+        "cpu.weight"
+    } else {
+        "cpu.shares"
+    };
+    let file = cpu_cgroup(cluster, pod, container)?.with_file_name(name);
+    let before = std::fs::read_to_string(&file).map_err(Error::file("read", &file))?;
+    let raised = before.trim().parse::<u64>()? * factor;
+    std::fs::write(&file, raised.to_string()).map_err(Error::file("write", &file))?;
+    Ok(FaultGuard::new(move || {
+        // The pod may be gone, and its cgroup with it.
+        let _ = std::fs::write(&file, before);
+    }))
+}
+
+fn cpu_cgroup(cluster: &Cluster, pod: &Pod, container: &str) -> Result<PathBuf> {
+    let host = host_of(cluster, pod)?;
+    let id = container_id(pod, container)?;
+    cgroup::of_container(&host.node(), "cpu", &id)
+        .ok_or_else(|| Error::Unexpected(format!("{} has no cpu cgroup", pod.name_any())))
+}
+
 /// Limits a container's CPU to `millicores`.
 pub fn starve(
     cluster: &Cluster,
@@ -108,10 +139,7 @@ pub fn starve(
     container: &str,
     millicores: u64,
 ) -> Result<FaultGuard> {
-    let host = host_of(cluster, pod)?;
-    let id = container_id(pod, container)?;
-    let directory = cgroup::of_container(&host.node(), "cpu", &id)
-        .ok_or_else(|| Error::Unexpected(format!("{} has no cpu cgroup", pod.name_any())))?;
+    let directory = cpu_cgroup(cluster, pod, container)?;
     let quota_us = millicores * STARVE_PERIOD_US / 1000;
     let (file, on, off) = if cgroup::is_unified() {
         let on = format!("{quota_us} {STARVE_PERIOD_US}");
