@@ -137,7 +137,8 @@ pub async fn run(
 /// Gives the operators the CPU time that they request, as a real host would. Otherwise each minute's
 /// backups and verifications cost the leader its lease.
 async fn honor_operator_requests(cluster: &Cluster) -> Result<Vec<FaultGuard>> {
-    let pods = operator_pods(cluster).await?;
+    let mut pods = operator_pods(cluster).await?;
+    pods.retain(|pod| pod.metadata.deletion_timestamp.is_none());
     let raise =
         |pod| faults::raise_cpu_weight(cluster, pod, OPERATOR_CONTAINER, CPU_OVERCOMMITMENT);
     pods.iter().map(raise).collect()
