@@ -167,7 +167,7 @@ async fn publish(
     };
     match send().await {
         Err(error) if error.is_conflict() => send().await,
-        sent => sent,
+        outcome => outcome,
     }
 }
 
