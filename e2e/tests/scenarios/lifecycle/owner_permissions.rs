@@ -20,7 +20,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     let grant = "kubectl create role patcher --verb=get,patch --resource=secrets\n\
                  kubectl create rolebinding patcher --role=patcher --user=patcher";
     api.shell(&env.namespace, grant).await?;
-    let refusal = format!("{:?}", change_owner("patcher", "secret/db-ca").await);
+    let refusal = format!("{:?}", change_owner("patcher", "secret/db-1-tls").await);
     ensure(refusal.contains("cannot set an ownerRef"), || {
         format!("the API server does not enforce owner reference permissions: {refusal}")
     })?;
