@@ -20,6 +20,7 @@ pub mod identity;
 pub mod ids;
 pub mod input;
 mod latency;
+pub mod lineage;
 pub mod log_index;
 pub mod message;
 pub mod replica;
