@@ -2,8 +2,8 @@ apiVersion: v2
 name: standby
 description: An operator for etcd v3 and ZEO storage with a primary, a synchronous standby and read replicas.
 type: application
-version: 0.10.0
-appVersion: 0.10.0
+version: 0.11.0
+appVersion: 0.11.0
 kubeVersion: ">=1.30.0-0"
 keywords: [etcd, zeo, zodb, replication, failover, storage, operator]
 # `cargo xtask dist` adds the images and the links, which depend on where a release is published.
@@ -14,7 +14,7 @@ annotations:
   artifacthub.io/operatorCapabilities: Deep Insights
   artifacthub.io/changes: |
     - kind: changed
-      description: The defaults keep volumes, restore backups and restrict clients without credentials
+      description: A cluster that is created again starts with its newest data, or asks
   artifacthub.io/crds: |
     - kind: StandbyCluster
       version: v1alpha1

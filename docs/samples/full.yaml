@@ -140,7 +140,7 @@ spec:
         podLabels:
           app: cart
   # Default: the operator's node image.
-  image: registry.example.org/standby-node:0.10.0
+  image: registry.example.org/standby-node:0.11.0
   imagePullPolicy: IfNotPresent
   imagePullSecrets: [registry-credentials]
   inheritedMetadata:

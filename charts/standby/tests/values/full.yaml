@@ -1,10 +1,10 @@
 image:
   repository: registry.example.org/standby-operator
-  tag: "0.10.0"
+  tag: "0.11.0"
   pullPolicy: Always
 nodeImage:
   repository: registry.example.org/standby-node
-  tag: "0.10.0"
+  tag: "0.11.0"
 rollout:
   maxConcurrent: 0
   soak: 1h30m
