@@ -10,7 +10,7 @@ use standby_e2e_base::paths::{cache_directory, repository};
 use standby_e2e_base::progress::Progress;
 
 /// The commit of the last release, which is also the tag of its images.
-pub const COMMIT: &str = "322b914f";
+pub const COMMIT: &str = "e625def4";
 
 const BINARIES: [&str; 2] = ["standby-operator", "standby-node"];
 

@@ -313,15 +313,6 @@ pub fn damage_file(
     Ok(file.sync_all()?)
 }
 
-/// The files on a node's volume. This may fail while the node removes a directory.
-pub fn volume_files(
-    cluster: &Cluster,
-    pod: &Pod,
-    pvc: &PersistentVolumeClaim,
-) -> Result<Vec<PathBuf>> {
-    files_under(&mounted_path(host_of(cluster, pod)?, pvc)?)
-}
-
 fn files_under(volume: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut pending = vec![volume.to_owned()];

@@ -38,7 +38,7 @@ pub use self::delay::{Delay, delay_packets};
 pub use self::disk::{
     Throttle, VolumeFile, VolumeSnapshot, damage_file, delete_volume, fail_disk, fill_disk,
     fill_disk_to, fill_file_system, flip_bits, freeze, remove_file, remove_files, snapshot_volume,
-    throttle, volume_files, wipe_volume,
+    throttle, wipe_volume,
 };
 pub use self::guard::FaultGuard;
 pub use self::locate::{container_processes, host_of};

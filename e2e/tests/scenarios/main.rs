@@ -68,8 +68,6 @@ scenarios! {
     lifecycle::smallest_manifest: Core.etcd_only(),
     lifecycle::delete: Core,
     zeo::zeo_failover: Core,
-    // The released operator would not understand the previous test's clusters.
-    lifecycle::upgrade_with_conversion: AllFailures.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::all_features: Core.zeo_in(Tier::AllFailures).timeout(support::backups::TIMEOUT),
 
     clients::connect: AllFailures.both_interfaces(),
@@ -255,6 +253,7 @@ scenarios! {
     migration::patroni_same_names: Full.etcd_only().timeout(support::patroni::TIMEOUT),
     clients::vault_failover: Full.etcd_only().timeout(clients::vault_failover::TIMEOUT),
 
+    // The released operator would not understand the previous test's clusters.
     lifecycle::upgrade_with_relay: Full.etcd_only().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_with_backups: Full.both_interfaces().timeout(lifecycle::upgrade_from_release::TIMEOUT),
     lifecycle::upgrade_from_release: Full.both_interfaces().after_previous_cleanup().timeout(lifecycle::upgrade_from_release::TIMEOUT),

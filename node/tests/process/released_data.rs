@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use etcd_client::{Client, ConnectOptions};
-use standby_core::texts::CANNOT_CONVERT;
 use standby_store::disk::disk_space;
 use standby_store::engine::FjallEngine;
 use standby_store::log::{Log, LogOptions};
@@ -161,6 +160,7 @@ fixtures! {
     whole_8d1a5671: etcd zeo migrated;
     whole_93012826: etcd zeo migrated;
     whole_322b914f: etcd zeo migrated tables;
+    whole_e625def4: etcd zeo migrated;
 }
 
 async fn check(commit: &str, kind: &str) -> Result<()> {
@@ -205,7 +205,7 @@ async fn tables_on_a_nearly_full_disk_stay_until_it_has_the_missing_bytes() -> R
         .output()?;
     let log = String::from_utf8(refused.stderr)?;
     assert!(!refused.status.success(), "{log}");
-    let lacks = format!("{CANNOT_CONVERT}: the disk lacks ");
+    let lacks = "cannot copy the tables into segments: the disk lacks ";
     let (_, rest) = log.split_once(&lacks).context(log.clone())?;
     let missing_bytes: u64 = rest.split(' ').next().context("a number")?.parse()?;
     // fjall rewrites its own files whenever it opens them.

@@ -41,5 +41,4 @@ pub mod update_lacks_secret;
 pub mod upgrade;
 pub mod upgrade_from_release;
 pub mod upgrade_with_backups;
-pub mod upgrade_with_conversion;
 pub mod upgrade_with_relay;

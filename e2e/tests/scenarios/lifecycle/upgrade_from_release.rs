@@ -1,8 +1,7 @@
 //! Upgrades from the last release to this build under load, kills the primary in the middle of the
 //! rollout, and rolls back. No acknowledged write is lost, and a cluster that names its image keeps
-//! its pods. The ZEO clusters begin at format level 1, and both get level 5.
+//! its pods.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Pod;
@@ -12,7 +11,6 @@ use standby_e2e::command::poll_until;
 use standby_e2e::database::{Database, NODE_CONTAINER, RELAY, manifest};
 use standby_e2e::error::{Result, ensure};
 use standby_e2e::fixture::Fixture;
-use standby_e2e::interface::Interface;
 use standby_e2e::operator::{self, OPERATOR_NAMESPACE, RELEASE};
 use standby_e2e::progress::Progress;
 use standby_e2e::{faults, images, paths, released};
@@ -39,16 +37,7 @@ pub async fn run(env: &TestEnv) -> Result<()> {
     })?;
 
     let mut fixture = env.fixture().await?;
-    let first_level = if env.interface == Interface::Zeo {
-        1
-    } else {
-        5
-    };
-    expect_level(&pinned, first_level).await?;
-    expect_level(&fixture.db, first_level).await?;
     upgrade(&mut fixture).await?;
-    expect_level(&pinned, 5).await?;
-    expect_level(&fixture.db, 5).await?;
     roll_back(&fixture).await?;
     fixture.finish().await?;
     let after = pinned_pods().await?;
@@ -86,38 +75,6 @@ pub async fn roll_back(fixture: &Fixture<'_>) -> Result<()> {
     fixture.db.cluster.api.helm(&rollback).await?;
     wait_until_all_run(&fixture.db, released::COMMIT).await?;
     fixture.wait_for_writes("rollback").await.map(drop)
-}
-
-/// The files on each node's volume.
-pub async fn volumes(db: &Database<'_>) -> Result<Vec<Vec<PathBuf>>> {
-    let mut volumes = Vec::new();
-    for node in db.status().await?.nodes {
-        let pod = db.pod(&node.name).await?;
-        volumes.push(faults::volume_files(
-            db.cluster,
-            &pod,
-            &db.pvc(&pod).await?,
-        )?);
-    }
-    Ok(volumes)
-}
-
-/// Checks the format level that each node has stored.
-pub async fn expect_level(db: &Database<'_>, level: u32) -> Result<()> {
-    for files in volumes(db).await? {
-        let state = files.iter().find(|file| file.ends_with("state"));
-        let text = state.and_then(|file| std::fs::read_to_string(file).ok());
-        let text = text.unwrap_or_default().replace('\0', "");
-        let is_stored = match level {
-            // Version 2 of the file has no level.
-            1 => text.starts_with("standby-state 2 "),
-            _ => text.contains(&format!("\"level\":{level}")),
-        };
-        ensure(is_stored, || {
-            format!("expected format level {level} in {state:?}: {text}")
-        })?;
-    }
-    Ok(())
 }
 
 /// Makes a node of this build take over from a node of the release.
