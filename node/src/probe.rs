@@ -14,7 +14,6 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use axum::routing::get;
 use prometheus::{Registry, TextEncoder};
-use standby_core::compat::ROLE_STREAM_HEADER;
 use standby_interface::{Role, RoleInfo, Slot, probe_port};
 use standby_relay::report::PING;
 use tokio::net::{TcpListener, TcpStream};
@@ -81,10 +80,7 @@ async fn dispatch(stream: TcpStream, slot: Slot, router: Router, relays: Arc<Rol
 async fn ready(State(probes): State<Probes>) -> impl IntoResponse {
     let info = probes.role.borrow().clone();
     let never_promoted = probes.shared.feed.never_promoted;
-    let respond = |status, role: &str| {
-        let body = format!("{role}, epoch {}\n", info.epoch);
-        (status, [ROLE_STREAM_HEADER], body)
-    };
+    let respond = |status, role: &str| (status, format!("{role}, epoch {}\n", info.epoch));
     let ready = |role: &str| respond(StatusCode::OK, role);
     let not_ready = |role: &str| respond(StatusCode::SERVICE_UNAVAILABLE, role);
     match info.role {

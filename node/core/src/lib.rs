@@ -11,7 +11,6 @@
 #![forbid(unsafe_code)]
 
 pub mod backoff;
-pub mod compat;
 pub mod detect;
 pub mod entry;
 pub mod feed;

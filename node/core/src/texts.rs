@@ -12,10 +12,6 @@ pub const FOREIGN_VOLUME_MESSAGE: &str = "data directory belongs to cluster";
 /// operator finds it in the pod's termination message.
 pub const OTHER_INTERFACE_MESSAGE: &str = "the volume holds data of another interface";
 
-/// Part of the error with which a node exits if it cannot convert an etcd state of 0.9.0. The operator
-/// finds it in the pod's termination message.
-pub const CANNOT_CONVERT: &str = "cannot copy the tables into segments";
-
 /// The `tracing` target of the request log. Support bundles redact the keys in such lines.
 pub const REQUEST_LOG_TARGET: &str = "standby::requests";
 

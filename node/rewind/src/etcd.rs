@@ -97,8 +97,7 @@ async fn revision_at(
             "{time} is ambiguous, because a primary's clock went back; choose a --revision from \
              {first} to {last}"
         ))),
-        // A node of version 0.9.0 refuses the path.
-        Ok(_) | Err(Error::Refused(_)) => Err(Error::Gone(format!(
+        Ok(_) => Err(Error::Gone(format!(
             "the primary's history does not reach back to {time}"
         ))),
         Err(error) => Err(error),

@@ -10,7 +10,6 @@ use clap::Args;
 use standby_archive::{Error, Result};
 use standby_control::session::NodeSession;
 use standby_control::{CONTROL_PORT, v1};
-use standby_core::compat;
 use standby_interface::{LEVEL_MAX, Stream};
 use standby_mirror::{Mirror, SourceOptions};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -109,7 +108,6 @@ impl Process {
             cluster_id: self.options.cluster_id.clone(),
             run: self.run.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            features: compat::FEATURES.map(str::to_owned).into(),
             level_max: LEVEL_MAX,
             mirror: Some(self.mirror.report()),
             ..v1::Report::default()

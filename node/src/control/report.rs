@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use standby_control::v1;
 use standby_core::Epoch;
-use standby_core::compat;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
@@ -40,6 +39,16 @@ impl Session {
         };
         let request = request.filter(is_current);
         request.map_or_default(|(_, name)| name)
+    }
+
+    /// Whether the state has moved on from the restore that filled the volume. An entry that is not applied
+    /// yet, as after a restart, may be an acknowledged write.
+    fn written_since_restore(&self) -> Option<bool> {
+        let restored = self.shared.setup.restored_mark?;
+        // The mark is read last, so it covers every entry that counts as applied.
+        let is_applied = self.shared.applied() >= self.log.last().index;
+        let mark = self.shared.state.mark.load(Ordering::Relaxed);
+        (mark > restored || (mark == restored && is_applied)).then_some(mark > restored)
     }
 
     /// Builds a report. `answers` is the sequence number of the command being answered, or 0.
@@ -98,7 +107,6 @@ impl Session {
             log_unconfirmed: status.log_unconfirmed,
             applying_ms: if_long(self.shared.state.applying.running_ms()),
             syncing_ms: if_long(self.shared.log.syncing.running_ms()),
-            features: compat::FEATURES.map(str::to_owned).into(),
             level_max: self.shared.setup.capabilities.level_max,
             level: self.shared.level(),
             archive: None,
@@ -111,7 +119,8 @@ impl Session {
             tenant_lacks_memory: interface.tenant_lacks_memory.load(Ordering::Relaxed),
             data_bytes: number(&self.shared.state.disk_bytes),
             blob_bytes: *self.shared.disk.blob_bytes.lock(),
-            awaits_conversion: false,
+            last_write_unix_ms: self.log.last_clock().map(|clock| clock.unix_ms),
+            written_since_restore: self.written_since_restore(),
             has_holes: self.shared.state.has_holes.load(Ordering::Relaxed),
             refused: String::new(),
             feed: super::feed::report(&self.shared),

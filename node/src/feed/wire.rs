@@ -7,7 +7,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use standby_archive::Stamp;
 use standby_core::feed::{BaseInfo, Failure, FailureKind, Reply, Request, SourceState, Subscribe};
-use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View, compat};
+use standby_core::{ClusterId, Epoch, Index, LogOutline, Message, Micros, Position, View};
 
 use self::schema::{
     WireAccepted, WireAnnounce, WireBaseInfo, WireHeartbeat, WireKind, WirePacket, WirePing,
@@ -22,7 +22,7 @@ use crate::replication::Capabilities;
 pub struct Build {
     /// The name of its client protocol.
     pub interface: String,
-    /// Its features and its highest format level.
+    /// Its highest format level.
     pub capabilities: Capabilities,
     /// It is an archiver that reads [`Packet::Stamp`].
     pub reads_stamps: bool,
@@ -95,7 +95,6 @@ fn introduction(cluster_id: &ClusterId, name: &str, build: &Build) -> WireSubscr
         cluster_id: cluster_id.0.clone(),
         name: name.to_owned(),
         interface: build.interface.clone(),
-        features: compat::FEATURES.map(str::to_owned).into(),
         level_max: build.capabilities.level_max,
         reads_stamps: build.reads_stamps,
         ..WireSubscribe::default()

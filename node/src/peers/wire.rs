@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use standby_control::v1;
 use standby_core::forward::Message as Forward;
-use standby_core::{ClusterId, Leases, compat};
+use standby_core::{ClusterId, Leases};
 use standby_core::{
     Entry, Epoch, Hello, Index, LogOutline, Message, Micros, NodeId, Position, RejectReason, View,
 };
@@ -94,7 +94,6 @@ pub fn encode_extended(message: &Message, extension: Extension) -> Bytes {
     let mut kind = kind_of(message);
     match (&mut kind, extension) {
         (WireKind::Hello(hello), Extension::Supports(capabilities)) => {
-            hello.features = compat::FEATURES.map(str::to_owned).into();
             hello.level_max = capabilities.level_max;
         }
         (WireKind::HeartbeatReply(beat), Extension::Applied(index)) => beat.applied = Some(index.0),
@@ -116,15 +115,12 @@ fn kind_of(message: &Message) -> WireKind {
             epoch: epoch.0,
             start: Some((*start).into()),
             attempt: *attempt,
-            forwarding: compat::FORWARDING,
             asks_no_leases: !leases.asked,
             awaits_no_leases: !leases.awaited,
-            ..WireWelcome::default()
         }),
         Message::SnapshotFollows { epoch, attempt } => WireKind::SnapshotFollows(WireWelcome {
             epoch: epoch.0,
             attempt: *attempt,
-            wants_cursor: compat::WANTS_CURSOR,
             ..WireWelcome::default()
         }),
         Message::ViewIs(view) => WireKind::ViewIs(view.into()),

@@ -275,7 +275,7 @@ impl<M: StateMachine> ApplyThread<M> {
             }
             entries.truncate(count);
             bytes += super::log_thread_bytes(&entries);
-            self.shared.set_applied(self.machine.applied().index);
+            self.publish_applied(self.machine.applied().index);
             self.answer(&mut waiters, &entries, outcomes);
             let durable = self.machine.background_checkpoint();
             if let Some(durable) = durable.filter(|at| at.index > self.shared.checkpoint()) {
@@ -408,6 +408,12 @@ impl<M: StateMachine> ApplyThread<M> {
             self.publish_checkpoint(position);
         }
         self.publish_gaps();
+    }
+
+    fn publish_applied(&self, applied: Index) {
+        let mark = self.machine.mark();
+        self.shared.state.mark.store(mark, Ordering::Relaxed);
+        self.shared.set_applied(applied);
     }
 
     fn publish_size(&self) {

@@ -9,7 +9,7 @@ use standby_core::replica::{Replica, Start, Timing};
 use standby_core::{ClusterId, Epoch, Index, Micros, NodeId, Position, View};
 use standby_interface::{Interface, OutcomeOf, Role, RoleInfo, StateMachine};
 use standby_store::log::{ExaminedLog, Log, LogError, LogOptions, LogReader, LogWriter, Recovered};
-use standby_store::volume::{StoredView, Volume};
+use standby_store::volume::{Restore, StoredView, Volume};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 
@@ -178,6 +178,10 @@ fn shared(
 ) -> anyhow::Result<Shared> {
     let mut shared = Shared::new(state.applied().index);
     shared.setup.disk = Some(volume.log_dir());
+    if let Some(Restore::Finished { mark, .. }) = volume.load_restore()? {
+        shared.setup.restored_mark = mark;
+    }
+    shared.state.mark = state.mark().into();
     // The quarantine and the scrub read the losses as soon as they start.
     shared.state.losses = state.losses().into();
     let has_losses = state.losses() > 0;

@@ -146,9 +146,6 @@ pub const TRIAL_OUTAGE_MS: u64 = 10_000;
 pub const TRIAL_ATTEMPTS_MAX: u32 = 3;
 /// How long a running container gets to start when a spec that was rolled back is tried again.
 pub const TRIAL_RETRY_MS: u64 = 1_800_000;
-/// The slowest rate at which a pod under trial may copy etcd's tables into segments. A starting node
-/// reports no progress, so it gets the time for all its data at this rate, which any working disk exceeds.
-pub const CONVERSION_MIN_BYTES_PER_MS: u64 = 4 << 10;
 /// How often the replacement of a working pod or volume is checked again after a refusal.
 pub const REPLACEMENT_CHECK_MS: u64 = 30_000;
 /// How long a cluster may be not `Ready` before its upgrade counts as stopped, or as deferred if it has

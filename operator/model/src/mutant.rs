@@ -63,8 +63,6 @@ pub enum Mutant {
     RestartForgetsGrants,
     /// V5: a follower does not take over its primary's wait for earlier leases.
     WaitNotInherited,
-    /// V5: a primary of 0.9.0, whose handshake says nothing about leases, counts as asking for none.
-    SilentPrimaryAsksNothing,
     /// V5: a primary that confirms its reads ends its followers' waits, although it still waits itself.
     WaitingPrimaryEndsWaits,
     /// V5: proof that the previous primary stopped is applied to all earlier primaries.
@@ -108,7 +106,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// Every mutant.
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 48] = [
         Self::AppendFromLowerEpoch,
         Self::AdoptLowerEpoch,
         Self::AdoptBeforeStored,
@@ -138,7 +136,6 @@ impl Mutant {
         Self::ServeBeforeLeaseExpiry,
         Self::RestartForgetsGrants,
         Self::WaitNotInherited,
-        Self::SilentPrimaryAsksNothing,
         Self::WaitingPrimaryEndsWaits,
         Self::StopProofClearsAllGrants,
         Self::PromotedOnSuspicion,

@@ -326,7 +326,6 @@ fn bounds_for(mutant: Mutant) -> Bounds {
         Mutant::LeaseBySynchronousOnly => MORE_LEASES,
         Mutant::ServeBeforeLeaseExpiry
         | Mutant::RestartForgetsGrants
-        | Mutant::SilentPrimaryAsksNothing
         | Mutant::StopProofClearsAllGrants
         | Mutant::PromotedOnSuspicion
         | Mutant::GrantWhileStoring

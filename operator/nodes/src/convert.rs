@@ -57,6 +57,7 @@ pub fn report(
         // Match the recorded form, which keeps data loss in an annotation and not in the view.
         view: view.map(View::without_loss),
         last: Position::new(Epoch(report.log_last_epoch), Index(report.log_last_index)),
+        last_write_ms: report.last_write_unix_ms,
         durable: Index(report.durable_index),
         commit: Index(report.commit_index),
         applied: Index(report.applied_index),
@@ -136,7 +137,7 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         memory_limit_bytes: Some(report.memory_limit_bytes).filter(|bytes| *bytes > 0),
         importing: zeo.importing,
         mirroring: report.mirroring,
-        awaits_conversion: report.awaits_conversion,
+        written_since_restore: report.written_since_restore,
         pack_failure: Some(zeo.pack_failure).filter(|why| !why.is_empty()),
         tid_ahead_seconds: zeo.tid_ahead_seconds,
         scrub: report.scrub.take().map(scrub),

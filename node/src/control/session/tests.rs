@@ -111,7 +111,6 @@ async fn execute_all(
 #[tokio::test]
 async fn report_lists_capabilities_and_lag() {
     let (report, _) = execute(Some(v1::order::Order::Ping(v1::Ping {}))).await;
-    assert_eq!(report.features, standby_core::compat::FEATURES);
     assert_eq!((report.level, report.level_max), (5, 6));
     assert_eq!(report.peers[0].lag_bytes, frame_bytes(100_000) as u64);
     assert_eq!(report.refused, "");

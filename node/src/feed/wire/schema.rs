@@ -23,8 +23,7 @@ pub(super) struct WireSubscribe {
     pub probe: bool,
     #[prost(string, tag = "8")]
     pub interface: String,
-    #[prost(string, repeated, tag = "9")]
-    pub features: Vec<String>,
+    // Tag 9 is reserved.
     #[prost(uint32, tag = "10")]
     pub level_max: u32,
     #[prost(bool, tag = "11")]

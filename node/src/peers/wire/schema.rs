@@ -34,14 +34,12 @@ pub(super) struct WireHello {
     pub damaged: bool,
     #[prost(uint64, tag = "9")]
     pub attempt: u64,
-    #[prost(string, repeated, tag = "10")]
-    pub features: Vec<String>,
+    // Tag 10 is reserved.
     #[prost(uint32, tag = "11")]
     pub level_max: u32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-#[allow(clippy::struct_excessive_bools, reason = "fields on the wire")]
 pub(super) struct WireWelcome {
     #[prost(uint64, tag = "1")]
     pub epoch: u64,
@@ -49,12 +47,9 @@ pub(super) struct WireWelcome {
     pub start: Option<WirePosition>,
     #[prost(uint64, tag = "3")]
     pub attempt: u64,
-    #[prost(bool, tag = "4")]
-    pub wants_cursor: bool,
-    #[prost(bool, tag = "5")]
-    pub forwarding: bool,
-    /// This and the next are negated, so that a primary of 0.9.0, which sends neither, counts as
-    /// asking for leases and waiting for them (V5).
+    // Tags 4 and 5 are reserved.
+    /// This and the next are negated, so that a handshake without them asks for leases and waits for
+    /// them, which is the safe reading (V5).
     #[prost(bool, tag = "6")]
     pub asks_no_leases: bool,
     #[prost(bool, tag = "7")]

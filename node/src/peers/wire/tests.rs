@@ -186,9 +186,6 @@ fn extensions_keep_their_encoding() {
         attempt: 1,
     });
     let supports = Extension::Supports(Capabilities { level_max: 2 });
-    let listed = b"\x52\x06levels\x52\x12resumable-snapshot\x52\x03zeo\x52\x04feed\x52\x07archive\
-        \x52\x07forward\x52\x05scrub\x52\x06losses\x52\x06mirror\x52\x08fallback\
-        \x52\x0eforced-cutover\x58\x02";
     let reply = Message::HeartbeatReply {
         epoch,
         sequence: 4,
@@ -205,7 +202,7 @@ fn extensions_keep_their_encoding() {
             hello,
             supports,
             b"\x0a\x11\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01",
-            listed,
+            b"\x58\x02",
         ),
         (
             reply,
@@ -226,28 +223,27 @@ fn extensions_keep_their_encoding() {
 }
 
 #[test]
-fn a_primary_sets_the_flags_that_0_9_0_checks() {
-    let (epoch, start, attempt) = (Epoch(3), Position::START, 1);
-    let welcome = Message::Welcome {
-        epoch,
-        start,
-        attempt,
-        leases: Leases::NONE,
-    };
-    let forwarding = b"\x12\x0c\x08\x03\x12\x00\x18\x01\x28\x01\x30\x01\x38\x01";
-    assert_eq!(encode(&welcome), forwarding[..]);
-    let follows = Message::SnapshotFollows { epoch, attempt };
-    let wants_cursor = b"\x1a\x06\x08\x03\x18\x01\x20\x01";
-    assert_eq!(encode(&follows), wants_cursor[..]);
+fn the_features_in_a_hello_of_0_10_0_are_skipped() {
+    let hello = b"\x0a\x18\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01\x52\x03zeo\x58\x05";
+    let supports = Extension::Supports(Capabilities { level_max: 5 });
+    let decoded = decode(Bytes::from_static(hello));
+    assert!(matches!(decoded, Ok(Packet::Extended(Message::Hello(_), with)) if with == supports));
 }
 
 #[test]
-fn a_primary_of_0_9_0_counts_as_asking_for_leases_and_waiting_for_them() {
-    let welcome = Bytes::from_static(b"\x12\x08\x08\x03\x12\x00\x18\x01\x28\x01");
-    let Ok(Packet::Core(Message::Welcome { leases, .. })) = decode(welcome) else {
-        panic!("the bytes are a Welcome");
+fn a_welcome_means_the_same_to_0_10_0() {
+    let welcome = Message::Welcome {
+        epoch: Epoch(3),
+        start: Position::START,
+        attempt: 1,
+        leases: Leases::NONE,
     };
-    assert!(leases.asked && leases.awaited, "{leases:?}");
+    let own = b"\x12\x0a\x08\x03\x12\x00\x18\x01\x30\x01\x38\x01";
+    assert_eq!(encode(&welcome), own[..]);
+    // That release also sets the reserved tag 5.
+    let released = b"\x12\x0c\x08\x03\x12\x00\x18\x01\x28\x01\x30\x01\x38\x01";
+    let decoded = decode(Bytes::from_static(released));
+    assert!(matches!(decoded, Ok(Packet::Core(back)) if back == welcome));
 }
 
 #[test]

@@ -109,7 +109,7 @@ impl<M: StateMachine> ApplyThread<M> {
             taken.unwrap_or_else(|error| fatal("restoring a snapshot", &error));
         }
         if restore.readable {
-            self.shared.set_applied(self.machine.applied().index);
+            self.publish_applied(self.machine.applied().index);
         }
         self.shared.state.restore_backlog.shrink(bytes);
     }
@@ -133,7 +133,7 @@ impl<M: StateMachine> ApplyThread<M> {
         snapshots.restore = None;
         let finished = self.machine.finish_restore(position);
         finished.unwrap_or_else(|error| fatal("finishing a snapshot restore", &error));
-        self.shared.set_applied(position.index);
+        self.publish_applied(position.index);
         self.shared.scrub.restoring.store(false, Ordering::Relaxed);
         self.publish_gaps();
         // A loss may have been counted during an interrupted attempt, when its scrub could not find it

@@ -27,6 +27,8 @@ pub struct Setup {
     pub capabilities: Capabilities,
     /// The largest payload that the log takes. Small segments lower it.
     pub payload_max_bytes: usize,
+    /// The state's mark at the end of the restore that filled the volume, if one has recorded it.
+    pub restored_mark: Option<u64>,
 }
 
 impl Default for Setup {
@@ -35,6 +37,7 @@ impl Default for Setup {
             disk: None,
             capabilities: Capabilities::own(),
             payload_max_bytes: FRAME_PAYLOAD_MAX_BYTES,
+            restored_mark: None,
         }
     }
 }
@@ -82,6 +85,8 @@ impl Default for LogShared {
 #[derive(Debug, Default)]
 pub struct StateShared {
     pub(super) applied: watch::Sender<Index>,
+    /// etcd's revision, or ZEO's last transaction ID. It is set before `applied`.
+    pub mark: AtomicU64,
     /// The state is durable up to this index.
     pub(super) checkpoint: AtomicU64,
     /// The size of the entries applied since the process started.

@@ -131,6 +131,9 @@ fn a_restore_file_of_version_1_sets_the_level_and_an_unfinished_one_stops_the_st
     let newer = Restore::Finished {
         level: 6,
         source: None,
+        mark: None,
+        fingerprint: None,
+        last_write_ms: None,
     };
     volume.store_restore(&newer).unwrap();
     let error = load_level(&volume, &Capabilities::own()).unwrap_err();

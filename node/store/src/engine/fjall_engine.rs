@@ -12,7 +12,6 @@ use std::{fs, io};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use standby_core::texts::CANNOT_CONVERT;
 
 use super::database::{self, Database};
 use super::error::{EngineError, io_error};
@@ -77,7 +76,10 @@ impl FjallEngine {
         );
         let cannot_convert = |error: EngineError| {
             let cause = error.cause_message();
-            EngineError::new(error.kind(), format!("{CANNOT_CONVERT}: {cause}"))
+            EngineError::new(
+                error.kind(),
+                format!("cannot copy the tables into segments: {cause}"),
+            )
         };
         let resync_bytes = self
             .resync_database()

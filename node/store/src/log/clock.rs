@@ -71,6 +71,11 @@ impl RecentClocks {
     pub fn truncate_after(&mut self, index: Index) -> Option<ClockEntry> {
         let kept = self.0.partition_point(|clock| clock.after.index < index);
         self.0.truncate(kept);
+        self.last()
+    }
+
+    /// The log's last clock entry, if it is known.
+    pub fn last(&self) -> Option<ClockEntry> {
         self.0.back().copied()
     }
 }

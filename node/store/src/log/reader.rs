@@ -22,6 +22,8 @@ use crate::limits::READ_CHUNK_BYTES;
 pub(super) struct State {
     pub base: Position,
     pub last: Position,
+    /// The last clock entry up to `last`, if it is known.
+    pub last_clock: Option<ClockEntry>,
     /// Empty only if the log is damaged from its start.
     pub segments: VecDeque<Segment>,
     /// Each epoch in the log with its first index, in ascending order.
@@ -212,6 +214,13 @@ impl LogReader {
         let state = self.state.read();
         let first = state.segments.front();
         (state.base, first.and_then(|first| first.clock_before))
+    }
+
+    /// The last clock entry, which dates the last write, even if it was released. It is unknown after a
+    /// reset, and after a truncation that goes far back.
+    #[must_use]
+    pub fn last_clock(&self) -> Option<ClockEntry> {
+        self.state.read().last_clock
     }
 
     /// The position of the last entry, synced or not, or the base if the log is empty.

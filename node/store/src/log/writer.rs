@@ -329,6 +329,7 @@ impl LogWriter {
             self.clocks.record(state.last, entry);
             state.push(entry);
         }
+        state.last_clock = self.clocks.last();
         Ok(())
     }
 
@@ -418,6 +419,7 @@ impl LogWriter {
             state.epochs.clear();
             state.cache.clear();
         }
+        state.last_clock = newest.clock_before;
         state.segments.push_back(newest);
         state.last = new_last;
         state.epochs.retain(|(_, first)| *first <= new_last.index);

@@ -22,6 +22,15 @@ pub enum Restore {
         level: u32,
         /// The cluster whose archive was restored; `None` for an imported snapshot.
         source: Option<String>,
+        /// The state's etcd revision or last ZEO transaction ID at the end of the restore. Releases up
+        /// to 0.10.0 neither write nor read it.
+        mark: Option<u64>,
+        /// What the source held when it was copied. Those releases lack this too.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        fingerprint: Option<String>,
+        /// The time of the last restored write, in milliseconds since 1970, if it is known.
+        #[serde(rename = "lastWriteMs", skip_serializing_if = "Option::is_none")]
+        last_write_ms: Option<u64>,
     },
 }
 

@@ -62,6 +62,8 @@ fn the_last_released_clock_entry_survives_truncations_resets_and_crashes() {
                 last_clock(start, &all, base),
                 "seed {seed}, step {step}"
             );
+            let newest = last_clock(start, &all, writer.last());
+            assert_eq!(reader.last_clock(), newest, "seed {seed}, step {step}");
             known += usize::from(clock.is_some());
         }
     }

@@ -3,14 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use standby_core::compat::ZEO_CALLS;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::{Reader, StoreError};
 
 use super::arguments::Arguments;
 use super::{Connection, Outcome, Reply};
 use crate::clock::unix_now;
-use crate::commit::NEW_HISTORY_DESCRIPTION;
+use crate::commit::NEW_HISTORY_DESCRIPTIONS;
 use crate::errors::{read_only_error, value_error};
 use crate::event_log::Severity;
 use crate::limits::{LABEL_CHARS_MAX, MISSED_OID_BYTES, MISSED_OIDS_MAX, OIDS_PER_CALL_MAX};
@@ -80,7 +79,6 @@ impl Connection {
             ("batches", true.into()),
             ("private_blobs", has_private_blobs.into()),
         ];
-        let extras = (extras.into_iter()).chain(ZEO_CALLS.map(|call| (call, true.into())));
         let fields = [
             ("length", info.objects.into()),
             ("size", info.bytes.into()),
@@ -89,7 +87,8 @@ impl Connection {
             ("supports_record_iternext", true.into()),
             ("interfaces", Value::Tuple(interfaces.collect())),
         ];
-        Value::dict(fields.into_iter().chain(extras.filter(|_| extended)))
+        let extras = extras.into_iter().filter(|_| extended);
+        Value::dict(fields.into_iter().chain(extras))
     }
 
     pub(super) fn set_label(&mut self, args: Arguments<'_>) {
@@ -170,11 +169,11 @@ impl Connection {
     }
 }
 
-/// ZODB also names a state by the tid right after its transaction. That is accepted, unless a forced
-/// promotion follows: then the tid may be that of a lost transaction.
+/// ZODB also names a state by the tid right after its transaction. That is accepted, unless a new
+/// history follows: then the tid may be that of a lost transaction.
 fn position_in_history(reader: &Reader, tid: Tid) -> Result<Tid, StoreError> {
     let names_previous = reader.transaction_from(tid)?.is_some_and(|next| {
-        next.tid != tid && next.metadata.description != NEW_HISTORY_DESCRIPTION
+        next.tid != tid && !NEW_HISTORY_DESCRIPTIONS.contains(&&*next.metadata.description)
     });
     Ok(if names_previous { tid.previous() } else { tid })
 }

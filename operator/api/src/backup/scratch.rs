@@ -13,7 +13,7 @@ pub const ANNOTATION_EXPIRES_AT: &str = "standby.dev/expires-at";
 impl StandbyCluster {
     /// When the cluster may be deleted, if it is a scratch copy. One with more nodes, backups or
     /// protection may hold data of its own, as may one whose spec has ever changed. A paused one must
-    /// not be changed.
+    /// not be changed. The operator also keeps a copy that may have taken a write.
     #[must_use]
     pub fn expiry(&self) -> Option<Timestamp> {
         let spec = &self.spec;

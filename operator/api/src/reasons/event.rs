@@ -141,6 +141,8 @@ string_enum! {
         VolumeReplacementBlocked = "VolumeReplacementBlocked",
         /// The cluster is being deleted, and its PVCs or CAs stay.
         Retained = "Retained",
+        /// A scratch copy has expired, but may hold writes and so is not deleted.
+        ScratchCopyKept = "ScratchCopyKept",
         /// `spec.resources` gives the nodes no CPU request.
         NoCpuRequest = "NoCpuRequest",
         /// A certificate that the user supplies expires soon.

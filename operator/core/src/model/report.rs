@@ -118,6 +118,8 @@ pub struct NodeReport {
     pub view: Option<View>,
     /// The position of the last log entry.
     pub last: Position,
+    /// When the last write in the log was proposed, in milliseconds since 1970, if the node knows that.
+    pub last_write_ms: Option<u64>,
     /// The highest index synced to disk.
     pub durable: Index,
     /// The highest index that the node knows to be committed.
@@ -198,8 +200,8 @@ pub struct StorageReport {
     pub importing: bool,
     /// The state follows another etcd, so the node refuses clients' writes.
     pub mirroring: bool,
-    /// A node of 0.9.0 has its etcd state in tables, which a later image converts when it starts.
-    pub awaits_conversion: bool,
+    /// Whether the state has taken a write since a restore filled the volume, if the node can tell.
+    pub written_since_restore: Option<bool>,
     /// Why this process's last pack failed, if it did.
     pub pack_failure: Option<String>,
     /// How far the last transaction ID is ahead of the node's clock. Zero within normal clock skew.
@@ -333,6 +335,7 @@ impl NodeReport {
         let mut report = self.clone();
         report.at = Micros(0);
         report.last = Position::START;
+        report.last_write_ms = None;
         report.durable = Index(0);
         report.commit = Index(0);
         // The first applied entry is significant: it makes the node eligible for the read Services.
@@ -340,6 +343,7 @@ impl NodeReport {
         report.disk_free_bytes = 0;
         report.received_bytes = 0;
         report.storage.data_bytes = 0;
+        report.storage.written_since_restore = None;
         report.storage.blob_bytes = report.storage.blob_bytes.map(|_| 0);
         report.storage.tid_ahead_seconds = report.storage.tid_ahead_seconds.min(1);
         report.storage.quota_used_percent /= 10;

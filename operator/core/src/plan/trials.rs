@@ -4,7 +4,6 @@
 //! no progress therefore alternates between the two, and whichever one works ends the outage.
 
 use standby_core::Micros;
-use standby_core::texts::CANNOT_CONVERT;
 
 use super::output::{Plan, Verdict};
 use super::planner::Planner;
@@ -30,13 +29,6 @@ fn start_timeout_ms(ctx: Context<'_>, facts: &NodeFacts) -> u64 {
     }
 }
 
-/// Whether the pod has exited because it cannot convert its volume, which the old image still opens.
-/// Nothing but a larger volume would help it, so it is rolled back even while writes continue.
-fn cannot_convert(facts: &NodeFacts) -> bool {
-    let says_so = |pod: &PodFacts| pod.container.termination_message.contains(CANNOT_CONVERT);
-    facts.live().is_none() && facts.active_pod().is_some_and(says_so)
-}
-
 impl Planner<'_> {
     /// Reopens the trial if writes wait for a later pod of the update, which is refused or does not work.
     pub(super) fn reopen_failed_trial(&mut self, name: &str, facts: &NodeFacts) {
@@ -47,7 +39,7 @@ impl Planner<'_> {
         });
         if observation.cluster.desired_for(name).trial != TrialState::Passed
             || observation.cluster.requests.paused
-            || !(is_awaited || cannot_convert(facts))
+            || !is_awaited
             || facts.is_host_down()
         {
             return;
@@ -56,7 +48,7 @@ impl Planner<'_> {
             facts.is_active()
                 && !rollout::is_outdated(observation, name)
                 && !has_joined(observation, name, facts)
-                && (cannot_convert(facts) || self.blocks_writes(name, facts, pod))
+                && self.blocks_writes(name, facts, pod)
         } else {
             // The refusal of another action, such as an expansion, says nothing about the spec.
             let since = self.ctx.tracker.refusals.pod_refused_since(name);
@@ -87,9 +79,6 @@ impl Planner<'_> {
             }
             let why = "it does not run, and there is a newer spec";
             (Revision::Desired, why.to_owned())
-        } else if cannot_convert(facts) && trial::is_under_trial(observation, name, facts) {
-            let why = pod.container.termination_message.clone();
-            (Revision::LastHealthy, why)
         } else if (trial::is_under_trial(observation, name, facts)
             || space::has_unknown_spec(observation, name))
             && self.blocks_writes(name, facts, pod)
@@ -161,11 +150,6 @@ impl Planner<'_> {
             limits::TRIAL_RETRY_MS
         } else {
             start_timeout_ms(self.ctx, facts)
-        };
-        let tables_bytes = self.ctx.tracker.tables_bytes.get(name);
-        let timeout_ms = match tables_bytes.filter(|_| is_running) {
-            Some(bytes) => timeout_ms + bytes / limits::CONVERSION_MIN_BYTES_PER_MS,
-            None => timeout_ms,
         };
         let tolerated = tolerated_outage(observation, name, facts);
         self.plan.wait_for(self.ctx.now.since(since), tolerated)

@@ -26,6 +26,7 @@ mod pod_specs;
 mod record;
 mod retry;
 mod round;
+pub mod scratch;
 mod session;
 mod site;
 mod slow_moves;

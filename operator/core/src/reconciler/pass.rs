@@ -223,7 +223,7 @@ impl Reconciler {
         cluster.refused_pod = cluster.wanted.iter().find(is_refused).cloned();
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
-        self.spec.record_trials(&observation, &plan, &self.tracker);
+        self.spec.record_trials(&observation, &plan);
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
         let commands = NodeCommands::from_round(&round, &self.tracker);

@@ -14,7 +14,6 @@ use crate::resources::pod::built_from;
 use crate::rules::rollout::{is_outdated, space, trial};
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::ValidatedCluster;
-use crate::tracker::Tracker;
 
 /// What is known about the pod specs of a cluster and its groups.
 #[derive(Clone, Debug, Default)]
@@ -125,17 +124,13 @@ impl PodSpecs {
         cluster: &ValidatedCluster,
         observation: &Observation,
         plan: &Plan,
-        tracker: &Tracker,
     ) -> bool {
         // A replica that is down does not count, or it could preserve a spec that the data has long outgrown.
-        // The exception is one that may need the old image to open its volume.
         let may_still_fail = |name: &String| {
             if observation.view_needs(name) {
                 !plan.nodes_with(Verdict::Passed).any(|node| node == name)
-            } else if observation.live_by_name(name).is_some() {
-                is_outdated(observation, name)
             } else {
-                tracker.tables_bytes.contains_key(name)
+                observation.live_by_name(name).is_some() && is_outdated(observation, name)
             }
         };
         let step = |spec: &ValidatedCluster| {

@@ -16,7 +16,6 @@ use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
 };
-use crate::tracker::Tracker;
 
 /// What validation needs in addition to the resource.
 pub struct SpecContext<'a> {
@@ -168,14 +167,9 @@ impl ActiveSpec {
     }
 
     /// Records the trials that have passed or failed in `plan`.
-    pub(super) fn record_trials(
-        &mut self,
-        observation: &Observation,
-        plan: &Plan,
-        tracker: &Tracker,
-    ) {
+    pub(super) fn record_trials(&mut self, observation: &Observation, plan: &Plan) {
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !self.partial)
-            && self.pod_specs.record(cluster, observation, plan, tracker)
+            && self.pod_specs.record(cluster, observation, plan)
         {
             self.derive();
         }

@@ -53,8 +53,6 @@ pub const PROBE_TIMEOUT_SECONDS: i32 = 2;
 
 /// The requests of a relay whose pod template sets no resources.
 pub const RELAY_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "8Mi")];
-/// The same in 0.9.0. This can go once no upgrade starts from that release.
-pub const RELAY_REQUESTS_OF_0_9: [(&str, &str); 2] = [("cpu", "10m"), ("memory", "8Mi")];
 /// How many hosts may have a second relay during an update. A host that is down counts until it
 /// returns, so a small share would let one such host block the update.
 pub const RELAY_SURGE: &str = "50%";

@@ -10,7 +10,7 @@ use k8s_openapi::api::apps::v1::{
     DaemonSet, DaemonSetSpec, DaemonSetUpdateStrategy, RollingUpdateDaemonSet,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, ConfigMap, ConfigMapVolumeSource, Container, NodeAffinity, NodeSelector,
+    Affinity, ConfigMap, ConfigMapVolumeSource, NodeAffinity, NodeSelector,
     NodeSelectorRequirement, NodeSelectorTerm, PodSecurityContext, PodSpec, PodTemplateSpec,
     ResourceRequirements, Service, ServicePort, Toleration, Volume,
 };
@@ -130,22 +130,6 @@ pub fn daemon_set(cluster: &ValidatedCluster) -> Option<DaemonSet> {
         },
         status: None,
     })
-}
-
-/// Leaves the `running` relays their former default requests until their image changes, so that the
-/// changed default alone replaces no pod.
-pub fn keep_default_requests(wanted: &mut DaemonSet, mut running: DaemonSet) {
-    fn container(daemon_set: &mut DaemonSet) -> Option<&mut Container> {
-        let pod = daemon_set.spec.template.spec.as_mut()?;
-        pod.containers.first_mut()
-    }
-    if let Some((new, old)) = container(wanted).zip(container(&mut running))
-        && new.image == old.image
-        && new.resources == Some(requesting(limits::RELAY_REQUESTS))
-        && old.resources == Some(requesting(limits::RELAY_REQUESTS_OF_0_9))
-    {
-        new.resources = old.resources.take();
-    }
 }
 
 /// Replaces the relays' default toleration of every taint with the nodes' tolerations that name a

@@ -20,7 +20,7 @@ mod volume_sizes;
 use std::collections::BTreeMap;
 
 use standby_api::reasons::{Fault, Phase};
-use standby_api::{CommittedStatus, FailoverStatus, Interface, StandbyClusterStatus};
+use standby_api::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
 pub(crate) use self::blocked_rollout::BlockedRollout;
@@ -45,7 +45,6 @@ use crate::health::connectivity::peer_alive;
 use crate::health::primary::is_suspicion;
 use crate::limits;
 use crate::model::{Aspect, Moment, NodeFacts, NodeReport, NodeRole, Observation, PhaseExt};
-use crate::rules::rollout::is_outdated;
 
 /// Maximum number of suspicion-based failovers kept. It exceeds any allowed `failover.limit`.
 const SUSPICION_FAILOVERS_MAX: usize = 32;
@@ -96,8 +95,6 @@ pub struct Tracker {
     pub(crate) catching_up: BTreeMap<String, Contact>,
     /// The node that a rolling update is waiting for.
     pub(crate) rollout_blocked_on: Option<BlockedRollout>,
-    /// The size of each etcd state that its node last reported to be in tables. An entry outlives the pod.
-    pub(crate) tables_bytes: BTreeMap<String, u64>,
     /// Since when each PVC has been `Lost`, by its UID.
     pub(crate) lost_pvcs: BTreeMap<String, Micros>,
     /// The nodes that have long been pending for the spread, each with the UID of that pod. Their next
@@ -128,7 +125,6 @@ impl Tracker {
             .expire_checks(observation.cluster.generation, now);
         self.volume_sizes.observe(observation, now);
         self.observe_lost_pvcs(observation, now);
-        self.observe_tables(observation);
         self.replicas.observe(observation, now);
         self.resyncs.observe(observation, now);
         let Some(view) = observation.view() else {
@@ -227,23 +223,6 @@ impl Tracker {
             .filter(|pvc| pvc.lost)
             .map(|pvc| (pvc.uid.clone(), since(&pvc.uid)))
             .collect();
-    }
-
-    fn observe_tables(&mut self, observation: &Observation) {
-        // A node reports its tables only for a while after its level is raised, so its old pod keeps the entry.
-        let is_converted = |name: &str| {
-            observation.live_by_name(name).is_some() && !is_outdated(observation, name)
-        };
-        self.tables_bytes
-            .retain(|name, _| observation.wanted(name) && !is_converted(name));
-        let is_etcd = observation.cluster.desired.interface == Interface::Etcd;
-        let with_tables = observation.live_reports().filter(|report| {
-            report.storage.awaits_conversion
-                || (is_etcd && (1..limits::LEVEL_MIN).contains(&report.level))
-        });
-        self.tables_bytes.extend(
-            with_tables.map(|report| (report.node.name.clone(), report.storage.data_bytes)),
-        );
     }
 
     /// The scheduler counts hosts that are full or cannot provide a volume, so a pod could wait for one

@@ -234,7 +234,6 @@ fn store_options_and_the_verification_class_reach_their_pods() {
     }
 }
 
-/// An image of 0.9.0 has only the switch, and must run all of these pods.
 #[test]
 fn only_an_explicit_false_lets_a_restore_read_unencrypted_objects() {
     for required in [Value::Null, json!(false)] {

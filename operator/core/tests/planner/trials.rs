@@ -1,9 +1,8 @@
 //! When a broken pod gets the other of two specs.
 
 use standby_core::Micros;
-use standby_core::texts::CANNOT_CONVERT;
 use standby_operator_core::model::{Action, Container, HostFacts, Observation};
-use standby_operator_core::plan::{Verdict, plan};
+use standby_operator_core::plan::plan;
 use standby_operator_core::spec::validate::TrialState;
 use standby_operator_core::tracker::Tracker;
 
@@ -64,49 +63,6 @@ fn writes_wait_for_a_trial_as_long_as_its_start_may_take() {
             assert_eq!(replaced(&observation, tracker, second), "", "{reason}");
         }
         assert_eq!(replaced(&observation, tracker, timeout), "db-2 LastHealthy");
-    }
-}
-
-#[test]
-fn a_trial_that_converts_tables_gets_time_for_its_data() {
-    let mut observation = with_new_spec();
-    let tracker = &mut Tracker::default();
-    observation.cluster.wanted.pop();
-    observation.nodes.remove("db-3");
-    let storage = &mut observation.report_of(2).storage;
-    (storage.awaits_conversion, storage.data_bytes) = (true, 8 << 30);
-    tracker.observe(&observation, Micros(0));
-    observation.report_of(1).peers.clear();
-    observation.fail_to_start(2, "");
-    let pod = observation.pod_of(2);
-    (pod.built_from, pod.waiting_reason) = (Some("new".into()), String::new());
-    pod.ready = false;
-    pod.container = Container {
-        running: Some("c-2".into()),
-        ..Container::default()
-    };
-    for second in [0, 30, 300, 2_397] {
-        assert_eq!(replaced(&observation, tracker, second), "", "{second}");
-    }
-    assert_eq!(replaced(&observation, tracker, 2_398), "db-2 LastHealthy");
-}
-
-#[test]
-fn a_pod_that_cannot_convert_is_rolled_back_although_writes_continue() {
-    for (message, expected) in [("no disk", ""), (CANNOT_CONVERT, "db-3 LastHealthy")] {
-        let mut observation = with_new_spec();
-        observation.fail_to_start(3, message);
-        let peers = &mut observation.report_of(1).peers;
-        peers.retain(|peer| peer.node.name != "db-3");
-        observation.pod_of(3).built_from = Some("new".into());
-        let tracker = &mut Tracker::default();
-        assert_eq!(replaced(&observation, tracker, 10), expected);
-
-        // The trial has passed on another node.
-        observation.cluster.desired.trial = TrialState::Passed;
-        let plan = plan(&observation, tracker, Micros::from_millis(11_000));
-        let reopened = plan.nodes_with(Verdict::Failed).next();
-        assert_eq!(reopened.is_none(), expected.is_empty());
     }
 }
 

@@ -8,6 +8,7 @@ mod lanes;
 mod level;
 mod pod_specs;
 mod refused;
+mod scratch;
 mod slices;
 mod slow_moves;
 mod spec;

@@ -116,6 +116,7 @@ pub fn report(serial: u32, view: Option<&View>) -> NodeReport {
         refusal: String::new(),
         refuses_view: false,
         log_unconfirmed: false,
+        last_write_ms: None,
         wants_switchover_to: None,
         disk_total_bytes: 1 << 30,
         disk_free_bytes: 1 << 29,

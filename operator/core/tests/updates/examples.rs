@@ -140,21 +140,6 @@ fn each_state_of_a_trial_is_stored_as_by_the_last_release() {
 }
 
 #[test]
-fn an_update_is_undone_on_whichever_node_cannot_convert_its_volume() {
-    for name in ["db-1", "db-2", "db-3"] {
-        let mut run = start(MoreMemory, &[], 3);
-        run.sim
-            .unconvertible
-            .insert(name.into(), "node:next".into());
-        run.settle(|_| {});
-        run.sim.patch(&json!({"image": "node:next"}));
-        run.settle(|_| {});
-        assert_eq!(run.sim.running_nodes().len(), 3, "{}", run.sim.text);
-        assert_stalled(&run.sim, "RolledBack", "kubectl standby restart");
-    }
-}
-
-#[test]
 fn a_full_store_gets_its_update_while_the_hosts_expire() {
     let mut run = start(HigherQuota, &[QuotaFull, HostsExpire], 3);
     assert!(run.sim.takes_writes(), "{}", run.sim.text);

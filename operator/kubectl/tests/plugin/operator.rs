@@ -237,6 +237,7 @@ impl Operator {
             refusal: String::new(),
             refuses_view: false,
             log_unconfirmed: false,
+            last_write_ms: None,
             disk_total_bytes: 10 << 30,
             disk_free_bytes: 8 << 30,
             disk_full: false,

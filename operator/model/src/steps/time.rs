@@ -9,8 +9,7 @@
 //!
 //! The setting `reads` is not part of the state. Any primary may confirm a read or take a lease at any
 //! step, and one that holds no lease may say that it asks for none. That covers every mix of settings
-//! and every change of them. A node of 0.9.0 only adds notes, which disable steps: as primary it
-//! counts as asking and waiting, and as follower it notes every acknowledgment.
+//! and every change of them.
 
 use super::{Action, Successors};
 use crate::mutant::Mutant;
@@ -200,7 +199,7 @@ fn grant(state: &State, id: Id, other: Id, out: &mut Successors) {
 /// A primary that neither asks for leases nor waits for any says so in a handshake. The follower
 /// drops its notes, including that of its start.
 fn end_wait(state: &State, id: Id, other: Id, out: &mut Successors) {
-    let asks = !granted_to(state, id).is_empty() && !out.has(Mutant::SilentPrimaryAsksNothing);
+    let asks = !granted_to(state, id).is_empty();
     let waits = must_wait(state, id) && !out.has(Mutant::WaitingPrimaryEndsWaits);
     let follows = state.node(other).epoch == state.node(id).epoch;
     if follows && !asks && !waits && must_wait(state, other) {

@@ -43,7 +43,6 @@ fn is_expected(mutant: Mutant, violation: Violation) -> bool {
         Mutant::ServeBeforeLeaseExpiry
         | Mutant::RestartForgetsGrants
         | Mutant::WaitNotInherited
-        | Mutant::SilentPrimaryAsksNothing
         | Mutant::WaitingPrimaryEndsWaits
         | Mutant::StopProofClearsAllGrants
         | Mutant::PromotedOnSuspicion

@@ -33,6 +33,21 @@ fn milli_phi_and_milliseconds_are_converted() {
 }
 
 #[test]
+fn what_a_node_does_not_know_of_its_writes_stays_unknown() {
+    for (last_write_ms, written) in [(None, None), (Some(1_799_089_207_079), Some(false))] {
+        let wire = v1::Report {
+            node: Some((&standby_core::NodeId::new("db-1", "00ff")).into()),
+            last_write_unix_ms: last_write_ms,
+            written_since_restore: written,
+            ..v1::Report::default()
+        };
+        let report = report(wire, "pod", Micros(0)).expect("whole");
+        assert_eq!(report.last_write_ms, last_write_ms);
+        assert_eq!(report.storage.written_since_restore, written);
+    }
+}
+
+#[test]
 fn pod_ports_match_the_protocol() {
     use standby_operator_core::resources::limits;
     let built = [limits::PORT_PEER, limits::PORT_CONTROL, limits::PORT_PROBE];

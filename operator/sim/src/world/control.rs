@@ -192,6 +192,7 @@ impl<W: Workload> World<W> {
                 .as_ref()
                 .is_some_and(RefusalReason::is_about_view),
             log_unconfirmed: status.log_unconfirmed,
+            last_write_ms: None,
             disk_total_bytes: 1 << 30,
             disk_free_bytes: if full { 0 } else { 1 << 29 },
             disk_full: full,

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use standby_api::names::ANNOTATION_PAUSED;
 use standby_api::{ServerSecret, StandbyCluster, StandbyViewSpec};
 use standby_core::{ClusterId, Epoch, NodeId, View};
+use standby_operator_core::model::{Recorded, cluster_facts};
 use standby_operator_core::resources::pki::Authority;
 use tokio::task::JoinHandle;
 
@@ -179,14 +180,23 @@ async fn a_scratch_copy_is_deleted_once_it_has_expired_and_only_as_it_was_read()
         serde_json::from_value(copy).expect("a cluster")
     };
     let (context, mut server) = context();
-    let actor = Actor::new(context.into(), key());
-    assert_eq!(actor.expire(&resource()).await, None);
-    let left = actor.expire(&scratch(60)).await.expect("a timer");
+    let mut actor = Actor::new(context.into(), key());
+    assert_eq!(actor.expire(&resource(), None).await, None);
+    let left = actor.expire(&scratch(60), None).await.expect("a timer");
     assert!(left > Micros::from_millis(1_800_000), "{left:?}");
 
     let expired = scratch(-60);
+    // A call would fail here, because nothing answers it yet.
+    assert!(actor.expire(&expired, None).await.is_some());
+    assert_eq!(errors(&actor, "release"), 0);
+
+    actor.load_spec(Ok(resource()));
+    let facts = cluster_facts(&actor.cluster(), &expired);
+    let wall = Timestamp::now();
+    let mut unstarted = actor.reconciler.observation(facts, BTreeMap::new(), wall);
+    unstarted.recorded = Recorded::Absent;
     let conflict = serve(&mut server, 409, failure(409, "Conflict"));
-    let (retry, (method, body)) = tokio::join!(actor.expire(&expired), conflict);
+    let (retry, (method, body)) = tokio::join!(actor.expire(&expired, Some(&unstarted)), conflict);
     assert_eq!(method, Method::DELETE);
     let preconditions = json!({"uid": "c0ffee", "resourceVersion": "7"});
     assert_eq!(body["preconditions"], preconditions);

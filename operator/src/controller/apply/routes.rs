@@ -13,7 +13,7 @@ use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::StepError;
-use super::objects::{apply_or_delete, apply_own, delete, delete_own, own_uid, read};
+use super::objects::{apply_or_delete, apply_own, delete, delete_own, own_uid};
 use super::pods::is_refusal;
 use super::services::apply_service;
 use crate::context::Context;
@@ -51,12 +51,7 @@ pub async fn relay(context: &Context, cluster: &ValidatedCluster) -> Result<(), 
     let policy_name = relay::private_name(&cluster.name);
     let policy = relay::policy(cluster);
     apply_or_delete(context, cluster, &policy_name, policy.as_ref()).await?;
-    if let Some(mut daemon_set) = relay::daemon_set(cluster) {
-        if running.is_some()
-            && let Some(found) = read(context, &cluster.namespace, &name).await?
-        {
-            relay::keep_default_requests(&mut daemon_set, found);
-        }
+    if let Some(daemon_set) = relay::daemon_set(cluster) {
         Box::pin(apply_daemon_set(context, cluster, daemon_set)).await?;
     } else if let Some(uid) = running {
         stop(context, cluster, &name, &uid).await?;

@@ -31,6 +31,7 @@ impl LogWriter {
         let state = Arc::new(RwLock::new(State {
             base: found.base,
             last: found.last,
+            last_clock: found.clocks.last(),
             segments: found.segments.into(),
             epochs: found.epochs,
             cache: Cache::new(options.cache_bytes),

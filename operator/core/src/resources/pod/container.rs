@@ -129,7 +129,7 @@ fn arguments(cluster: &ValidatedCluster, name: &str) -> Vec<String> {
     arguments.push(format!("--client-tls={client_tls}"));
     arguments.extend_from_slice(&cluster.pod.interface_options.flags);
     arguments.push("--log-format=json".to_owned());
-    // Always given, because an image of 0.9.0 has another default.
+    // Always given, so that the image's default does not matter.
     arguments.push(format!("--reads={reads}"));
     if cluster.never_promoted {
         arguments.push("--never-promote".to_owned());

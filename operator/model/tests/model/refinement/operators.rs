@@ -125,6 +125,7 @@ fn report(world: &World, at: usize, status: Status) -> NodeReport {
         view: status.view,
         refuses_view: false,
         log_unconfirmed: status.log_unconfirmed,
+        last_write_ms: None,
         wants_switchover_to: None,
         disk_total_bytes: 1 << 30,
         disk_free_bytes: 1 << 29,

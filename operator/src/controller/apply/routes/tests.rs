@@ -78,27 +78,3 @@ async fn a_foreign_object_is_left_alone_and_no_relay_starts() {
     assert!(error.to_string().contains("Service db-ha"), "{error}");
     assert_eq!(store.lock()["services/db-ha"], labeled("other"));
 }
-
-#[tokio::test]
-async fn relays_get_a_new_default_request_only_with_a_new_image() {
-    let (context, store) = storing_context(&[]);
-    let with_image = |image: &str| {
-        let mut cluster = with_relay();
-        cluster.pod.image = image.into();
-        cluster
-    };
-    let path = "/spec/template/spec/containers/0/resources/requests/cpu";
-    relay(&context, &with_image("old")).await.unwrap();
-    {
-        let mut objects = store.lock();
-        let daemon_set = objects.get_mut("daemonsets/db-relay").unwrap();
-        *daemon_set.pointer_mut(path).unwrap() = "10m".into();
-    }
-    let mut on_trial = with_image("new");
-    on_trial.history.last_healthy = Some(Box::new(with_image("old")));
-    for (cluster, cpu) in [(on_trial, "10m"), (with_image("new"), "100m")] {
-        relay(&context, &cluster).await.unwrap();
-        let daemon_set = store.lock()["daemonsets/db-relay"].clone();
-        assert_eq!(daemon_set.pointer(path).unwrap(), cpu);
-    }
-}
