@@ -6,6 +6,7 @@
 //! - [`spec`]: the validated spec, the failover policy and user requests;
 //! - [`resources`]: the Kubernetes objects of a cluster;
 //! - [`model`]: the planner's inputs and outputs as plain data;
+//! - [`observe`]: derives those inputs from pods, PVCs and hosts;
 //! - [`health`]: health evaluation of the primary, the standby and the read replicas;
 //! - [`tracker`]: in-memory state carried from one reconcile to the next;
 //! - `rules`: queries such as "which nodes can be promoted" and "which pod is replaced next";
@@ -26,6 +27,7 @@ pub mod election;
 pub mod health;
 pub mod limits;
 pub mod model;
+pub mod observe;
 pub mod plan;
 pub mod reconciler;
 pub mod resources;

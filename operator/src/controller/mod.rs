@@ -3,5 +3,4 @@
 
 mod actor;
 mod apply;
-mod observe;
 pub mod supervisor;

@@ -5,7 +5,5 @@ pub mod call;
 pub mod clients;
 pub mod find;
 mod hedge;
-pub mod host;
-pub mod pod;
 pub mod priority_limiter;
 pub mod sanitize;

@@ -11,6 +11,7 @@ use standby_api::reasons::EventReason;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::Micros;
 use standby_operator_core::model::{Event, NodeFacts, Observation, PlannedAction};
+use standby_operator_core::observe::{self, Orphan};
 use standby_operator_core::plan::Plan;
 use standby_operator_core::reconciler::background::{ApplySchedule, Digest, Slices};
 use standby_operator_core::reconciler::limits::{REAPPLY_BACKOFF_DIVISOR, REAPPLY_INTERVAL_MS};
@@ -27,7 +28,6 @@ use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done, telemetry};
 use crate::controller::apply::pki::Revocation;
 use crate::controller::apply::{endpoints, status};
-use crate::controller::observe::{self, Orphan};
 use crate::k8s::call::OVERDUE_STATUS;
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
@@ -278,7 +278,12 @@ impl Actor {
         let families = address_families(observation, &self.cached_slices());
         let slices = endpoints::read_slices(&cluster, round, &families);
         let slices = Slices::to_write(slices, known_slices);
-        let orphans = may_apply.then(|| observe::orphans(&self.context, &self.key, &cluster));
+        let orphans = may_apply.then(|| {
+            let caches = &self.context.caches;
+            caches.with_view(&self.key, |view| {
+                observe::orphans(&self.objects(), view, &cluster)
+            })
+        });
         let budget = Budget(plan.min_available);
         let budget_due = objects_due || written.budget != Some(budget);
         let pods = observation

@@ -9,6 +9,7 @@ use standby_operator_core::backup::{ArchiverConfig, TaskAction};
 use standby_operator_core::model::{
     ArchiveReport, BackupFacts, ClusterFacts, MirrorConfig, MirrorGoal, MirrorReport, TaskPod,
 };
+use standby_operator_core::observe;
 use standby_operator_core::reconciler::background::{BackupsDone, Schedule};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -17,7 +18,7 @@ use super::Actor;
 use super::refusals::write_result;
 use super::streams::host_port;
 use crate::context::Context;
-use crate::controller::{apply, observe};
+use crate::controller::apply;
 use crate::key::Key;
 use crate::limits::TASK_PING_MS;
 use crate::nodes::stream::{StreamConfig, Target, TaskReport, TaskStream};
@@ -40,7 +41,7 @@ impl BackupPods {
 impl Actor {
     /// Collects the facts about the backup pods, and keeps the sessions with them.
     pub(super) fn observe_backups(&mut self, resource: &StandbyCluster, facts: &mut ClusterFacts) {
-        let pods = observe::task_pods(&self.context, &self.key, self.reconciler.uid());
+        let pods = observe::task_pods(&self.objects());
         let archiver = self.backups.archiver.take();
         let mirror = self.backups.mirror.take();
         self.backups.archiver =

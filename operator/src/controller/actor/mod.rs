@@ -21,9 +21,10 @@ use std::sync::Arc;
 
 use standby_api::StandbyClusterStatus;
 use standby_core::Micros;
+use standby_operator_core::observe::{FirstSeen, Volumes};
 use standby_operator_core::reconciler::background::BatchDone;
 use standby_operator_core::reconciler::limits::{RETRY_MAX_MS, RETRY_MIN_MS};
-use standby_operator_core::reconciler::{Input, Reconciler, Requeue};
+use standby_operator_core::reconciler::{Input, Reconciler, Requeue, Round};
 use standby_operator_core::resources::endpoint_slice::Family;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -34,7 +35,6 @@ use self::backup::BackupPods;
 use self::work::WorkDone;
 use crate::context::Context;
 use crate::controller::apply::{StepError, finalizers, status};
-use crate::controller::observe::{FirstSeen, Volumes};
 use crate::key::Key;
 use crate::limits::DONE_QUEUED_MAX;
 use crate::nodes::containment::{Panic, contain};
@@ -54,6 +54,8 @@ pub struct Actor {
     volumes: Volumes,
     written: Written,
     backups: BackupPods,
+    /// The last round of the running pass.
+    last_round: Option<Arc<Round>>,
     done_sender: mpsc::Sender<Done>,
     done: mpsc::Receiver<Done>,
 }
@@ -88,6 +90,7 @@ impl Actor {
             volumes: Volumes::default(),
             written: Written::default(),
             backups: BackupPods::default(),
+            last_round: None,
             done_sender,
             done,
         }
@@ -129,11 +132,15 @@ impl Actor {
         let Some(cached) = self.context.caches.cluster(&self.key) else {
             return self.clean_up().await.map(Requeue::after);
         };
-        let expires_in = match &cached {
-            Ok(resource) => self.expire(resource).await,
-            Err(_) => None,
-        };
+        let scratch = cached.as_ref().ok().filter(|copy| copy.expiry().is_some());
+        let scratch = scratch.cloned().map(Box::new);
         let mut requeue = self.run_pass(cached).await;
+        let round = self.last_round.take();
+        let observation = round.as_ref().map(|round| &round.observation);
+        let expires_in = match scratch {
+            Some(copy) => self.expire(&copy, observation).await,
+            None => None,
+        };
         requeue.after = expires_in.map_or(requeue.after, |left| left.min(requeue.after));
         Some(requeue)
     }

@@ -8,14 +8,14 @@ use kube::ResourceExt;
 use standby_api::StandbyCluster;
 use standby_core::{Micros, View};
 use standby_operator_core::model::{NodeFacts, cluster_facts};
+use standby_operator_core::observe::host::zone;
+use standby_operator_core::observe::{self, FirstSeen, Hosts as _};
 use standby_operator_core::reconciler::{Monitoring, Reconciler, Step, monitored_nodes};
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, info_span};
 
 use super::{Actor, telemetry};
-use crate::controller::observe::{self, FirstSeen};
 use crate::k8s::cache::InvalidCluster;
-use crate::k8s::host::zone;
 use crate::leader::leadership::Role;
 use crate::nodes::stream::NodeStream;
 
@@ -126,9 +126,10 @@ impl Actor {
     fn cached_nodes(&self, cached: &Cached) -> BTreeMap<String, NodeFacts> {
         let uid = cached.as_ref().ok().and_then(ResourceExt::uid);
         observe::nodes(
-            &self.context,
-            &self.key,
-            &uid.unwrap_or_default(),
+            &self
+                .context
+                .caches
+                .objects(&self.key, &uid.unwrap_or_default()),
             &self.volumes,
             &mut FirstSeen::default(),
             self.context.clock.now(),

@@ -7,6 +7,7 @@ use kube::ResourceExt;
 use standby_api::{StandbyCluster, StandbyClusterSpec};
 use standby_core::detect::Thresholds;
 use standby_operator_core::model::{NodeFacts, Observation, cluster_facts};
+use standby_operator_core::observe::{self, Objects, RelayObjects};
 use standby_operator_core::reconciler::{
     CachedSlices, Effect, EndpointWrite, Input, Requeue, SpecContext, Urgency, ViewHints,
 };
@@ -17,7 +18,6 @@ use standby_operator_core::status::after_refusal;
 use super::events::api_failure;
 use super::{Actor, Done, telemetry};
 use crate::controller::apply::{StepError, endpoints, pki, status, view};
-use crate::controller::observe;
 use crate::k8s::cache::InvalidCluster;
 use crate::k8s::call::{BACKGROUND, ENDPOINT, FAILOVER, TAKEOVER};
 use crate::nodes::stream::NodeStream;
@@ -106,6 +106,7 @@ impl Actor {
                 if self.context.balance.lock().record(&self.key, &round, now) {
                     self.wake.notify_one();
                 }
+                self.last_round = Some(round);
             }
             Effect::CommandNodes(commands) => self.command_nodes(&commands),
             Effect::PublishEndpoint(write) => self.publish_endpoint(write),
@@ -149,12 +150,22 @@ impl Actor {
             }
         };
         let uid = resource.uid().unwrap_or_default();
+        let caches = &context.caches;
         let spec_context = SpecContext {
             settings: &context.settings,
-            adopted_id: &|| observe::adopted_id(context, key, &uid),
-            retained_pvcs: &|| observe::retained_pvcs(context, key, &uid),
-            highest_serial: &|| observe::highest_serial(context, key),
-            name_conflict: &|prefix| observe::name_conflict(context, key, prefix),
+            adopted_id: &|| {
+                let pvcs = caches.pvcs(key);
+                caches.with_view(key, |view| {
+                    observe::adopted_id(view, &pvcs, &key.name, &uid)
+                })
+            },
+            retained_pvcs: &|| {
+                caches.with_view(key, |view| {
+                    observe::retained_pvcs(view, &caches.objects(key, &uid))
+                })
+            },
+            highest_serial: &|| observe::highest_serial(&caches.objects(key, &uid)),
+            name_conflict: &|prefix| caches.name_conflict(key, prefix),
         };
         let error = decode_error.as_deref();
         let moment = context.clock.moment();
@@ -179,6 +190,11 @@ impl Actor {
         Ok(())
     }
 
+    /// The cluster's cached pods and PVCs.
+    pub(super) fn objects(&self) -> Objects<'_> {
+        (self.context.caches).objects(&self.key, self.reconciler.uid())
+    }
+
     fn view_hints(&self) -> ViewHints {
         ViewHints {
             cached_epoch: self.context.caches.view_epoch(&self.key),
@@ -197,14 +213,19 @@ impl Actor {
         if let Some(relay) = &mut facts.relay
             && relay.routing.has_host_relays()
         {
-            observe::relays(caches, &self.key, facts.hibernated, relay);
+            let daemon_set = caches.relays.daemon_set(&self.key);
+            let pods = caches.relays.pods(&self.key);
+            let objects = RelayObjects {
+                status: caches.relays.hosts(&self.key),
+                template: (daemon_set.as_ref()).and_then(|set| set.spec.template.spec.as_ref()),
+                pods: pods.as_deref(),
+            };
+            observe::relays(&objects, caches.hosts(), facts.hibernated, relay);
         }
         let hosts = || caches.hosts().collect();
         self.volumes.place(caches.hosts_version(), hosts);
         let mut nodes = observe::nodes(
-            &self.context,
-            &self.key,
-            self.reconciler.uid(),
+            &caches.objects(&self.key, self.reconciler.uid()),
             &self.volumes,
             &mut self.first_seen,
             now,
@@ -214,8 +235,13 @@ impl Actor {
         if let Some(relay) = &mut facts.relay {
             let moves_clients = cluster.profile().forwarding_port.is_some();
             observe::starved_relays(
-                &self.context.caches,
-                &self.key,
+                || {
+                    self.context
+                        .caches
+                        .relays
+                        .pods(&self.key)
+                        .unwrap_or_default()
+                },
                 nodes.values(),
                 moves_clients,
                 relay,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use standby_api::StandbyClusterStatus;
 use standby_operator_core::model::{Action, Event, PlannedAction};
+use standby_operator_core::observe::{Orphan, Volumes};
 use standby_operator_core::reconciler::background::{Digest, Slices};
 use standby_operator_core::resources::expiry::{Expiry, Supplied};
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -18,7 +19,6 @@ use crate::controller::apply::pki::Revocation;
 use crate::controller::apply::{
     StepError, actions, adopt, endpoints, pki, status, storage, user_objects,
 };
-use crate::controller::observe::{Orphan, Volumes};
 use crate::k8s::call::BACKGROUND;
 use crate::key::Key;
 use crate::nodes::tls::OperatorTls;

@@ -13,6 +13,7 @@ use serde_json::json;
 use standby_api::{StandbyCluster, names};
 use standby_operator_core::model::Recorded;
 use standby_operator_core::model::{Action, PlannedAction};
+use standby_operator_core::observe::record_eligible_hosts;
 use standby_operator_core::reconciler::ViewRecord;
 use standby_operator_core::resources::service::Access;
 use standby_operator_core::resources::{meta, network_policy, pdb, pvc, service};
@@ -25,7 +26,6 @@ use super::pki::ApplyOutcome;
 use super::services::apply_service;
 use super::{StepError, feed, finalizers, inherit, pki, pods, storage, user_objects, view};
 use crate::context::Context;
-use crate::controller::observe::record_eligible_hosts;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
 use crate::key::Key;
 

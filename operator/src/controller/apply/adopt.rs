@@ -7,13 +7,13 @@ use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use standby_api::site::site_secret_name;
 use standby_api::{StandbyView, names};
+use standby_operator_core::observe::Orphan;
 use standby_operator_core::resources::{backup, meta, secret};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use tracing::info;
 
 use super::objects::{Object, merge, read_metadata};
 use crate::context::Context;
-use crate::controller::observe::Orphan;
 use crate::k8s::call::{ApiError, BACKGROUND};
 
 /// Adopts a pod or the view.

@@ -4,6 +4,8 @@ use k8s_openapi::api::core::v1::{NodeSelector, Pod};
 use kube::ResourceExt;
 use serde_json::json;
 use standby_api::names::ANNOTATION_CERTIFICATES_CHANGED;
+use standby_operator_core::observe::pod::phase;
+use standby_operator_core::observe::{Volumes, record_eligible_hosts};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::pod::eviction::{
     self, ANNOTATION_DO_NOT_DISRUPT, ANNOTATION_SAFE_TO_EVICT, Update,
@@ -18,9 +20,7 @@ use tracing::warn;
 use super::storage::volume_affinity;
 use super::{StepError, objects, user_objects};
 use crate::context::Context;
-use crate::controller::observe::{Volumes, record_eligible_hosts};
 use crate::k8s::call::ApiError;
-use crate::k8s::pod::phase;
 use crate::key::Key;
 
 /// The status codes with which admission plugins, policies and webhooks refuse an object.

@@ -2,6 +2,7 @@
 //! recorded view is always read live. Lookups are by name, so that a reconcile costs the same
 //! however many clusters exist.
 
+mod objects;
 mod parsed;
 mod prune;
 mod relays;
@@ -32,7 +33,6 @@ use tracing::warn;
 
 use crate::http::Readiness;
 use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::k8s::host::LABEL_HOSTNAME;
 use crate::k8s::sanitize::ANNOTATION_OMITTED;
 use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
@@ -328,23 +328,6 @@ impl Caches {
         labels
             .filter_map(|labels| labels.get(names::LABEL_GROUP).cloned())
             .collect()
-    }
-
-    /// The host with this name.
-    #[must_use]
-    pub fn host(&self, name: &str) -> Option<Arc<Node>> {
-        self.hosts.get(&ObjectRef::new(name))
-    }
-
-    /// Finds a host by its name or its hostname label, since volumes may refer to either.
-    #[must_use]
-    pub fn host_by_name_or_label(&self, name: &str) -> Option<Arc<Node>> {
-        self.host(name).or_else(|| {
-            self.hosts().find(|host| {
-                let label = host.labels().get(LABEL_HOSTNAME);
-                label.is_some_and(|label| label == name)
-            })
-        })
     }
 
     /// A counter that increases with every relevant change to a host.

@@ -9,12 +9,12 @@ use kube::ResourceExt;
 use kube::runtime::watcher;
 use standby_api::{addresses, names};
 use standby_operator_core::model::RelayHosts;
+use standby_operator_core::observe::pod::container_status;
 use standby_operator_core::spec::relay::CONTAINER;
 
 use super::stores::{NameIndex, Scoped, cluster_of};
 use super::synced::SyncTracker;
 use super::watch::Watch;
-use crate::k8s::pod::container_status;
 use crate::key::Key;
 
 /// The caches of the relays. The operator's readiness does not depend on them, because no failover
@@ -100,3 +100,6 @@ fn is_isolated(pod: &Pod) -> bool {
     let running = relay.and_then(|relay| relay.state.as_ref()?.running.as_ref());
     pod.metadata.deletion_timestamp.is_none() && running.is_some()
 }
+
+#[cfg(test)]
+mod tests;

@@ -15,6 +15,7 @@ use kube::runtime::{WatchStreamExt, watcher::watcher};
 use kube::{Api, Client, Resource, ResourceExt};
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
+use standby_operator_core::observe::host::{cordoned, host_ready, taints};
 use tokio::sync::broadcast;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
@@ -26,7 +27,6 @@ use super::prune::Prune;
 use super::stores::Scoped;
 use super::synced::SyncTracker;
 use crate::k8s::call::describe;
-use crate::k8s::host::{cordoned, host_ready, taints};
 use crate::key::Key;
 use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
 

@@ -80,6 +80,10 @@ fn a_cached_host_shows_whether_it_is_in_a_cloud() {
         let host = json!({"spec": {"providerID": id}});
         let mut host: Node = serde_json::from_value(host).expect("a host");
         host.prune();
-        assert_eq!(crate::k8s::host::is_in_cloud(&host), expected, "{id:?}");
+        assert_eq!(
+            standby_operator_core::observe::host::is_in_cloud(&host),
+            expected,
+            "{id:?}"
+        );
     }
 }

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, NodeSelector, NodeSelectorRequirement};
 use kube::ResourceExt;
-use standby_operator_core::model::ClusterFacts;
 
-use crate::k8s::host::LABEL_HOSTNAME;
+use crate::model::ClusterFacts;
+use crate::observe::host::LABEL_HOSTNAME;
 
 /// Properties of volumes and storage classes. A volume's affinity is final once the volume has been
 /// attached, but the hosts that match it change.

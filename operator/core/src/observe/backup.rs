@@ -1,36 +1,31 @@
-//! Derives the facts about the pods that archive, verify and restore from the caches.
+//! Derives the facts about the pods that archive, verify and restore.
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
 use kube::ResourceExt;
 use standby_api::names;
-use standby_operator_core::model::{Exit, TaskPod};
-use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, CONTAINER, Task};
 
-use super::owner;
-use crate::context::Context;
-use crate::k8s::host::host_ready;
-use crate::k8s::pod::{container_status, has_finished, why_waiting};
-use crate::key::Key;
+use super::{Objects, owner};
+use crate::model::{Exit, TaskPod};
+use crate::observe::host::host_ready;
+use crate::observe::pod::{container_status, has_finished, why_waiting};
+use crate::resources::backup::{ANNOTATION_SUBJECT, CONTAINER, Task};
 
-/// The backup pods of the cluster whose resource has this `uid`.
+/// The cluster's backup pods.
 #[must_use]
-pub fn task_pods(context: &Context, key: &Key, uid: &str) -> BTreeMap<Task, TaskPod> {
-    let pods = context.caches.pods(key);
+pub fn task_pods(objects: &Objects<'_>) -> BTreeMap<Task, TaskPod> {
     let find = |task: Task| {
-        let name = task.pod_name(&key.name);
-        let pod = pods.iter().find(|pod| pod.name_any() == name)?;
+        let name = task.pod_name(objects.name);
+        let pod = objects.pods.iter().find(|pod| pod.name_any() == name)?;
         let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_ref());
         let is_down = |host: &String| {
-            context
-                .caches
-                .host(host)
-                .is_none_or(|found| !host_ready(&found))
+            let found = objects.hosts.host(host);
+            found.is_none_or(|found| !host_ready(&found))
         };
         let facts = TaskPod {
             host_down: host.is_some_and(is_down),
-            ..task_pod(pod, uid)
+            ..task_pod(pod, objects.uid)
         };
         Some((task, facts))
     };

@@ -1,9 +1,11 @@
-//! Derives the planner's facts about pods, PVCs and hosts from the caches.
+//! Derives the planner's facts from the Kubernetes objects of a cluster.
 
 mod backup;
+pub mod host;
 mod hosts;
 mod name_owner;
 mod orphans;
+pub mod pod;
 mod relay;
 #[cfg(test)]
 mod tests;
@@ -14,28 +16,23 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
-use kube::core::DeserializeGuard;
 use kube::{Resource, ResourceExt};
 use serde_json::Value;
 use standby_api::{StandbyView, names};
 use standby_core::{ClusterId, Micros};
-use standby_operator_core::model::{
-    Container, HeldByFinalizers, HostFacts, NodeFacts, PodFacts, PvcFacts,
-};
-use standby_operator_core::resources::meta::{self, is_node_name};
-use standby_operator_core::resources::pod::CONTAINER;
-use standby_operator_core::spec::validate::bytes;
 
-use crate::context::Context;
-use crate::k8s::host::{cordons, host_ready, is_expiring, is_in_cloud, skips_drain, zone};
-use crate::k8s::pod::{condition, container_status, has_finished, why_waiting};
-use crate::key::Key;
+use crate::model::{Container, HeldByFinalizers, HostFacts, NodeFacts, PodFacts, PvcFacts};
+use crate::observe::host::{cordons, host_ready, is_expiring, is_in_cloud, skips_drain, zone};
+use crate::observe::pod::{condition, container_status, has_finished, why_waiting};
+use crate::resources::meta::{self, is_node_name};
+use crate::resources::pod::CONTAINER;
+use crate::spec::validate::bytes;
 
 pub use backup::task_pods;
 pub use hosts::{mark_movable, record_eligible_hosts};
 pub use name_owner::name_conflict;
 pub use orphans::{Orphan, orphans};
-pub use relay::{relays, starved_relays};
+pub use relay::{RelayObjects, relays, starved_relays};
 pub use volumes::Volumes;
 
 /// The PVC annotation that names the host for which the volume was provisioned.
@@ -47,9 +44,32 @@ const FINALIZER_PVC_PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// Maximum length of a pod message copied from Kubernetes, in characters.
 const MESSAGE_CHARS_MAX: usize = 300;
 
+/// Finds hosts, of which there may be thousands.
+pub trait Hosts {
+    /// The host with this name.
+    fn host(&self, name: &str) -> Option<Arc<Node>>;
+
+    /// The host with this name or hostname label, since volumes may refer to either.
+    fn host_by_name_or_label(&self, name: &str) -> Option<Arc<Node>>;
+}
+
+/// The objects that are labeled with the name of one cluster.
+pub struct Objects<'a> {
+    /// The name of the `StandbyCluster`.
+    pub name: &'a str,
+    /// Its UID.
+    pub uid: &'a str,
+    /// The pods, including those that archive, verify and restore.
+    pub pods: Vec<Arc<Pod>>,
+    /// The PVCs.
+    pub pvcs: Vec<Arc<PersistentVolumeClaim>>,
+    /// The hosts of the whole Kubernetes.
+    pub hosts: &'a dyn Hosts,
+}
+
 /// When each condition was first observed on the local clock. Kubernetes timestamps come from other
 /// clocks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct FirstSeen(BTreeMap<String, Micros>);
 
 impl FirstSeen {
@@ -86,23 +106,15 @@ impl FirstSeen {
 /// The cluster's existing ID: that of the recorded view, or else that of the PVCs retained from an
 /// earlier cluster with this name (V10). `None` for a new cluster.
 #[must_use]
-pub fn adopted_id(context: &Context, key: &Key, uid: &str) -> Option<ClusterId> {
-    let view = context.caches.view(key);
-    identity(view.as_deref(), &context.caches.pvcs(key), &key.name, uid)
-}
-
-fn identity(
-    view: Option<&DeserializeGuard<StandbyView>>,
+pub fn adopted_id(
+    view: Option<&StandbyView>,
     pvcs: &[Arc<PersistentVolumeClaim>],
     cluster: &str,
     uid: &str,
 ) -> Option<ClusterId> {
     // Objects owned by an earlier resource are about to be garbage-collected, so they do not count.
     let ours = |owner: Option<&str>| owner.is_none_or(|owner| owner == uid);
-    let recorded = view
-        .filter(|view| ours(owner(*view)))
-        .and_then(|view| view.0.as_ref().ok());
-    if let Some(view) = recorded {
+    if let Some(view) = view.filter(|view| ours(owner(*view))) {
         return Some(ClusterId(view.spec.cluster_id.clone()));
     }
     let mut ids: Vec<String> = pvcs
@@ -128,14 +140,16 @@ fn identity(
 /// The PVCs that an earlier cluster with this name has left, each with its annotation
 /// `standby.dev/bootstrap`. There are none once the cluster with this `uid` owns a view.
 #[must_use]
-pub fn retained_pvcs(context: &Context, key: &Key, uid: &str) -> BTreeMap<String, Option<String>> {
-    let view = context.caches.view(key);
-    if view.is_some_and(|view| owner(&*view).is_some_and(|owner| owner == uid)) {
+pub fn retained_pvcs(
+    view: Option<&StandbyView>,
+    objects: &Objects<'_>,
+) -> BTreeMap<String, Option<String>> {
+    if view.is_some_and(|view| owner(view) == Some(objects.uid)) {
         return BTreeMap::new();
     }
-    let pvcs = context.caches.pvcs(key);
+    let pvcs = &objects.pvcs;
     pvcs.iter()
-        .filter(|pvc| is_node_name(&key.name, &pvc.name_any()))
+        .filter(|pvc| is_node_name(objects.name, &pvc.name_any()))
         .filter(|pvc| owner(&***pvc).is_none() && pvc.metadata.deletion_timestamp.is_none())
         .map(|pvc| (pvc.name_any(), annotation(pvc, names::ANNOTATION_BOOTSTRAP)))
         .collect()
@@ -153,34 +167,32 @@ fn is_candidate_pvc(cluster: &str, pvc: &PersistentVolumeClaim) -> bool {
 
 /// The highest serial number among the cluster's own pods and PVCs, or zero if there are none.
 #[must_use]
-pub fn highest_serial(context: &Context, key: &Key) -> u32 {
-    let pvcs = context.caches.pvcs(key);
-    let pods = context.caches.pods(key);
+pub fn highest_serial(objects: &Objects<'_>) -> u32 {
+    let Objects { pods, pvcs, .. } = objects;
     let names = pvcs.iter().map(|pvc| pvc.name_any());
     names
         .chain(pods.iter().map(|pod| pod.name_any()))
-        .filter_map(|name| meta::serial_of(&key.name, &name))
+        .filter_map(|name| meta::serial_of(objects.name, &name))
         .max()
         .unwrap_or_default()
 }
 
 /// The facts about every node that has a pod or a PVC, without stream state.
 pub fn nodes(
-    context: &Context,
-    key: &Key,
-    uid: &str,
+    objects: &Objects<'_>,
     volumes: &Volumes,
     seen: &mut FirstSeen,
     now: Micros,
 ) -> BTreeMap<String, NodeFacts> {
+    let Objects { uid, hosts, .. } = *objects;
     let mut nodes: BTreeMap<String, NodeFacts> = BTreeMap::new();
-    for pvc in context.caches.pvcs(key) {
+    for pvc in &objects.pvcs {
         let name = pvc.name_any();
-        if is_node_name(&key.name, &name) {
-            let mut facts = pvc_facts(&pvc, uid, volumes);
+        if is_node_name(objects.name, &name) {
+            let mut facts = pvc_facts(pvc, uid, volumes);
             let volume_host = facts.bound_to_host.as_deref();
-            let object = volume_host
-                .and_then(|volume_host| context.caches.host_by_name_or_label(volume_host));
+            let object =
+                volume_host.and_then(|volume_host| hosts.host_by_name_or_label(volume_host));
             facts.volume_host = host_facts(volume_host, object.as_deref(), seen, now);
             facts.on_cloud_host = object.as_deref().is_some_and(is_in_cloud);
             let expires = object.as_deref().is_some_and(is_expiring);
@@ -191,25 +203,25 @@ pub fn nodes(
             facts.volume_host_cordoned = object.as_deref().is_some_and(|host| cordons(host, &[]));
             node.pvc_created_for_cluster = cluster_id.is_some_and(|id| id == uid);
             node.never_promoted = meta::is_never_promoted(pvc.labels());
-            node.held = held_by_finalizers("PVC", &*pvc, seen, now);
+            node.held = held_by_finalizers("PVC", &**pvc, seen, now);
             node.pvc = Some(facts);
         }
     }
-    for object in context.caches.pods(key) {
+    for object in &objects.pods {
         let name = object.name_any();
-        if !is_node_name(&key.name, &name) {
+        if !is_node_name(objects.name, &name) {
             continue;
         }
         let spec = object.spec.as_ref();
         let on = spec.and_then(|spec| spec.node_name.clone());
-        let host = on.as_ref().and_then(|on| context.caches.host(on));
+        let host = on.as_ref().and_then(|on| hosts.host(on));
         let tolerations = spec.and_then(|spec| spec.tolerations.as_deref());
         let tolerations = tolerations.unwrap_or_default();
         let is_cordoned = |host: &Node| cordons(host, tolerations);
         let facts = nodes.entry(name).or_default();
         facts.host = host_facts(on.as_deref(), host.as_deref(), seen, now);
-        let mut pod = pod_facts(&object, seen, now);
-        pod.sandbox_pending_since = sandbox_pending_since(&object, facts.host, seen, now);
+        let mut pod = pod_facts(object, seen, now);
+        pod.sandbox_pending_since = sandbox_pending_since(object, facts.host, seen, now);
         pod.host_ready_since = ready_since(&pod, facts.host, seen, now);
         pod.unready_since = seen.held_since(format!("unready/{}", pod.uid), !pod.ready, now);
         pod.cordoned = host.as_deref().is_some_and(is_cordoned);
@@ -219,7 +231,7 @@ pub fn nodes(
         pod.zone = host.as_deref().and_then(zone);
         facts.never_promoted = meta::is_never_promoted(object.labels());
         // This replaces what holds the PVC, which cannot go away before its pod in any case.
-        facts.held = held_by_finalizers("pod", &*object, seen, now);
+        facts.held = held_by_finalizers("pod", &**object, seen, now);
         facts.pod = Some(pod);
     }
     let pods = nodes

@@ -1,16 +1,15 @@
 //! Tests of deriving facts from Kubernetes objects.
 
-use k8s_openapi::api::core::v1::{NodeSelector, Taint, Toleration};
-use standby_operator_core::resources::pod::tolerates;
-
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::{NodeSelector, Taint, Toleration};
+use serde_json::json;
 use standby_api::StandbyCluster;
-use standby_operator_core::spec::validate::{Settings, ValidatedCluster, validate};
 
 use super::*;
-use crate::k8s::host::cordoned;
-use serde_json::json;
+use crate::observe::host::cordoned;
+use crate::resources::pod::tolerates;
+use crate::spec::validate::{Settings, ValidatedCluster, validate};
 
 #[test]
 fn pvc_of_an_earlier_resource_counts_as_terminating() {
@@ -34,7 +33,7 @@ fn recorded_cluster_id_takes_precedence_over_pvcs() {
             "annotations": {"standby.dev/cluster-id": id}}});
         Arc::new(serde_json::from_value(pvc).expect("a PVC"))
     };
-    let view = |owner: &str| -> DeserializeGuard<StandbyView> {
+    let view = |owner: &str| -> StandbyView {
         serde_json::from_value(json!({
             "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyView",
             "metadata": {"name": "db", "ownerReferences": [
@@ -47,7 +46,7 @@ fn recorded_cluster_id_takes_precedence_over_pvcs() {
         .expect("a view")
     };
     let pvcs = [pvc(1, "kept"), pvc(2, "another")];
-    let id = |view: Option<&_>, pvcs: &[_]| identity(view, pvcs, "db", "new").map(|id| id.0);
+    let id = |view: Option<&_>, pvcs: &[_]| adopted_id(view, pvcs, "db", "new").map(|id| id.0);
     assert_eq!(id(Some(&view("new")), &pvcs).as_deref(), Some("kept"));
     // A view owned by an earlier resource with this name is ignored.
     assert_eq!(id(Some(&view("old")), &pvcs), None);
@@ -439,7 +438,7 @@ fn retained_pvc_of_a_group_gives_its_id_only_if_it_may_take_over() {
             "labels": {"app.kubernetes.io/component": component},
             "annotations": {names::ANNOTATION_CLUSTER_ID: "kept"}}});
         let pvcs = [Arc::new(serde_json::from_value(pvc).expect("a PVC"))];
-        let id = identity(None, &pvcs, "db", "new");
+        let id = adopted_id(None, &pvcs, "db", "new");
         assert_eq!(id.as_ref().map(|id| id.0.as_str()), expected);
     }
 }

@@ -2,8 +2,9 @@
 
 use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
 use kube::ResourceExt;
-use standby_operator_core::resources::pod::eviction::{KARPENTER_TAINTS, tolerates_karpenter};
-use standby_operator_core::resources::pod::tolerates;
+
+use crate::resources::pod::eviction::{KARPENTER_TAINTS, tolerates_karpenter};
+use crate::resources::pod::tolerates;
 
 /// Taints that mark a host as cordoned or about to be removed.
 const REMOVAL_TAINTS: [&str; 4] = [

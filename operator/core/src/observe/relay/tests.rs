@@ -1,10 +1,21 @@
 use serde_json::{Value, from_value, json};
-use standby_operator_core::resources::relay::daemon_set;
-use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::test_support::{cluster, context, key, mock_client};
+use crate::resources::relay::daemon_set;
+use crate::spec::validate::{Settings, ValidatedCluster, validate};
+
+fn cluster() -> ValidatedCluster {
+    let cluster = json!({
+        "apiVersion": "standby.dev/v1alpha1", "kind": "StandbyCluster",
+        "metadata": {"name": "db", "namespace": "shop", "uid": "c0ffee", "generation": 1},
+        "spec": {"storage": {"size": "1Gi"}}
+    });
+    let settings = Settings {
+        node_image: "node:1".into(),
+        ..Settings::default()
+    };
+    validate(&from_value(cluster).unwrap(), &settings, None).unwrap()
+}
 
 fn host(name: &str, label: (&str, &str), ready: &str) -> Arc<Node> {
     let mut labels = json!({"kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"});
@@ -74,37 +85,21 @@ fn every_host_without_a_ready_relay_is_found_with_the_cause() {
     assert_eq!(found.iter().map(describe).collect::<Vec<_>>(), expected);
 }
 
-#[tokio::test]
-async fn a_hibernated_cluster_lacks_no_relay() {
+#[test]
+fn a_hibernated_cluster_lacks_no_relay() {
+    let objects = RelayObjects {
+        status: None,
+        template: None,
+        pods: None,
+    };
     let mut facts = RelayFacts::default();
-    relays(&context().0.caches, &key(), true, &mut facts);
+    relays(&objects, std::iter::empty(), true, &mut facts);
     assert_eq!(facts.uncovered, Some(Vec::new()));
 }
 
-#[tokio::test]
-async fn the_cpu_limit_of_a_relay_is_read_from_its_cached_pod() {
-    let client = mock_client(|_, uri, _| {
-        let limited = |name, cpu| json!({"name": name, "resources": {"limits": {"cpu": cpu}}});
-        let relay = json!({
-            "metadata": {"name": "db-relay-a", "namespace": "shop", "labels": {"standby.dev/relay": "db"}},
-            "spec": {"containers": [limited("agent", "1"), limited("relay", "20m")]},
-        });
-        let items = Vec::from_iter(uri.contains("/pods").then_some(relay));
-        let list = json!({"metadata": {"resourceVersion": "1"}, "items": items});
-        (!uri.contains("watch=")).then_some((200, list))
-    });
-    let stop = CancellationToken::new();
-    let caches = Caches::start(&client, &[], ViewWatermarks::default(), &stop);
-    let listed = async {
-        loop {
-            match caches.relays.pods(&key()) {
-                Some(pods) => return pods,
-                None => tokio::task::yield_now().await,
-            }
-        }
-    };
-    let pods = tokio::time::timeout(crate::limits::ms(60_000), listed)
-        .await
-        .unwrap();
-    assert_eq!(cpu_limit(&pods[0]).as_deref(), Some("20m"));
+#[test]
+fn the_cpu_limit_is_that_of_the_relay_container() {
+    let limited = |name, cpu| json!({"name": name, "resources": {"limits": {"cpu": cpu}}});
+    let pod = json!({"spec": {"containers": [limited("agent", "1"), limited("relay", "20m")]}});
+    assert_eq!(cpu_limit(&from_value(pod).unwrap()).as_deref(), Some("20m"));
 }

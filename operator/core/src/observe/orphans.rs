@@ -2,11 +2,10 @@
 //! `kubectl delete --cascade=orphan`.
 
 use kube::{Resource, ResourceExt};
-use standby_operator_core::spec::validate::ValidatedCluster;
+use standby_api::StandbyView;
 
-use super::{is_node_name, owner};
-use crate::context::Context;
-use crate::key::Key;
+use super::{Objects, is_node_name, owner};
+use crate::spec::validate::ValidatedCluster;
 
 /// An object that the cluster should own.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,21 +26,24 @@ pub enum Orphan {
 
 /// The cluster's objects to adopt. The planner decides about PVCs, by the deletion policy.
 #[must_use]
-pub fn orphans(context: &Context, key: &Key, cluster: &ValidatedCluster) -> Vec<Orphan> {
+pub fn orphans(
+    objects: &Objects<'_>,
+    view: Option<&StandbyView>,
+    cluster: &ValidatedCluster,
+) -> Vec<Orphan> {
     let mut orphans = Vec::new();
-    for pod in context.caches.pods(key) {
+    for pod in &objects.pods {
         let name = pod.name_any();
         let uid = pod.uid().unwrap_or_default();
         if pod.owner_references().is_empty()
             && pod.metadata.deletion_timestamp.is_none()
-            && is_node_name(&key.name, &name)
+            && is_node_name(objects.name, &name)
         {
             orphans.push(Orphan::Pod { name, uid });
         }
     }
     // A view of this history is needed even if it still names an earlier resource as its owner.
-    let cached = context.caches.view(key);
-    if let Some(Ok(view)) = cached.as_deref().map(|guard| &guard.0)
+    if let Some(view) = view
         && view.spec.cluster_id == cluster.id.0
         && owner(view) != Some(&cluster.uid)
         && view.meta().deletion_timestamp.is_none()

@@ -8,12 +8,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::ResourceExt;
 use standby_api::SpreadPolicy;
 use standby_api::names::ANNOTATION_ELIGIBLE_HOSTS;
-use standby_operator_core::model::NodeFacts;
-use standby_operator_core::resources::pod::requires_host_spread;
-use standby_operator_core::spec::validate::ValidatedCluster;
 
 use super::volumes::{Volumes, fits};
-use crate::k8s::host::{cordoned, host_ready, repels, taints};
+use crate::model::NodeFacts;
+use crate::observe::host::{cordoned, host_ready, repels, taints};
+use crate::resources::pod::requires_host_spread;
+use crate::spec::validate::ValidatedCluster;
 
 /// If any pod is on a cordoned or shared host, notes in each PVC whether its node could move to another
 /// host. This is an estimate that ignores resource requests.

@@ -2,33 +2,14 @@
 //! pods and Service as a cluster named `db-eu`.
 
 use standby_api::names;
-use standby_operator_core::resources::meta;
 
-use crate::context::Context;
-use crate::key::Key;
+use crate::resources::meta;
 
-/// The cluster other than `key` that has the names starting with `prefix`, if any.
-#[must_use]
-pub fn name_conflict(context: &Context, key: &Key, prefix: &str) -> Option<String> {
-    let caches = &context.caches;
-    let pvc_owner = |name: &str| caches.cluster_of_pvc(&key.namespace, name);
-    let has_group = |name: &str, group: Option<&str>| {
-        let rival = Key {
-            namespace: key.namespace.clone(),
-            name: name.to_owned(),
-        };
-        let found = caches.cluster(&rival).and_then(Result::ok);
-        found.is_some_and(|found| {
-            let mut groups = found.spec.replica_groups.iter();
-            group.is_none_or(|group| groups.any(|listed| listed.name == group))
-        })
-    };
-    owner(&key.name, prefix, pvc_owner, has_group)
-}
-
+/// The cluster other than `cluster` that has the names starting with `prefix`, if any.
+///
 /// The cluster that has PVCs keeps the names. Until then, the one with the longest name wins.
 /// `claims(cluster, group)` tells whether that cluster exists and, if one is given, has that group.
-fn owner(
+pub fn name_conflict(
     cluster: &str,
     prefix: &str,
     pvc_owner: impl Fn(&str) -> Option<String>,

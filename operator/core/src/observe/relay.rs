@@ -6,14 +6,12 @@ use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use kube::ResourceExt;
-use standby_operator_core::model::{HostWithoutRelay, NodeFacts, RelayAbsence, RelayFacts};
-use standby_operator_core::spec::relay::CONTAINER;
 
 use super::hosts::is_selected;
-use crate::k8s::cache::Caches;
-use crate::k8s::host::{host_ready, repels, taints};
-use crate::k8s::pod::{condition, phase};
-use crate::key::Key;
+use crate::model::{HostWithoutRelay, NodeFacts, RelayAbsence, RelayFacts, RelayHosts};
+use crate::observe::host::{host_ready, repels, taints};
+use crate::observe::pod::{condition, phase};
+use crate::spec::relay::CONTAINER;
 
 /// The taints that Kubernetes makes the pods of every `DaemonSet` tolerate.
 const ALWAYS_TOLERATED: [&str; 6] = [
@@ -25,26 +23,36 @@ const ALWAYS_TOLERATED: [&str; 6] = [
     "node.kubernetes.io/unschedulable",
 ];
 
-/// Adds what the caches know of a cluster's relays to `facts`.
-pub fn relays(caches: &Caches, key: &Key, is_hibernated: bool, facts: &mut RelayFacts) {
+/// The objects of a cluster's relay.
+pub struct RelayObjects<'a> {
+    /// The status of its `DaemonSet`.
+    pub status: Option<RelayHosts>,
+    /// The pod template of its `DaemonSet`.
+    pub template: Option<&'a PodSpec>,
+    /// Its pods, once they have been listed.
+    pub pods: Option<&'a [Arc<Pod>]>,
+}
+
+/// Adds what the objects show of a cluster's relays to `facts`.
+pub fn relays(
+    objects: &RelayObjects<'_>,
+    hosts: impl Iterator<Item = Arc<Node>>,
+    is_hibernated: bool,
+    facts: &mut RelayFacts,
+) {
     if is_hibernated {
         // No host should have a relay, and no fallback may keep the address of a deleted pod.
         facts.uncovered = Some(Vec::new());
         return;
     }
-    facts.hosts = caches.relays.hosts(key);
-    let daemon_set = caches.relays.daemon_set(key);
-    let spec = daemon_set.as_ref().map(|set| &set.spec);
-    let template = spec.and_then(|spec| spec.template.spec.as_ref());
-    let pods = caches.relays.pods(key);
-    facts.uncovered = pods.map(|pods| uncovered(caches.hosts(), template, &pods));
+    facts.hosts = objects.status;
+    facts.uncovered = (objects.pods).map(|pods| uncovered(hosts, objects.template, pods));
 }
 
 /// Finds the hosts of the relays that the `nodes` report as starved. Only if the interface `moves_clients`
 /// without a failed request can such a relay step aside.
 pub fn starved_relays<'a>(
-    caches: &Caches,
-    key: &Key,
+    pods: impl FnOnce() -> Vec<Arc<Pod>>,
     nodes: impl Iterator<Item = &'a NodeFacts>,
     moves_clients: bool,
     facts: &mut RelayFacts,
@@ -56,7 +64,7 @@ pub fn starved_relays<'a>(
     if reported.is_empty() {
         return;
     }
-    for pod in caches.relays.pods(key).unwrap_or_default() {
+    for pod in pods() {
         let host = pod.spec.as_ref().and_then(intended_host);
         let (Some(host), Some(status), None) =
             (host, &pod.status, &pod.metadata.deletion_timestamp)
