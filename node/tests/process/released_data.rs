@@ -206,7 +206,7 @@ async fn tables_on_a_nearly_full_disk_stay_until_it_has_the_missing_bytes() -> R
     let log = String::from_utf8(refused.stderr)?;
     assert!(!refused.status.success(), "{log}");
     let lacks = "cannot copy the tables into segments: the disk lacks ";
-    let (_, rest) = log.split_once(&lacks).context(log.clone())?;
+    let (_, rest) = log.split_once(lacks).context(log.clone())?;
     let missing_bytes: u64 = rest.split(' ').next().context("a number")?.parse()?;
     // fjall rewrites its own files whenever it opens them.
     let mut compare = Command::new("diff");
