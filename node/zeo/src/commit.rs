@@ -9,7 +9,7 @@ mod oids;
 mod transaction;
 mod vote;
 
-pub use coordinator::{Coordinator, NEW_HISTORY_DESCRIPTION};
+pub use coordinator::{Coordinator, NEW_HISTORY_DESCRIPTIONS};
 pub use lock::{ClientId, CommitLock, Expired};
 pub use oids::Allocation;
 use standby_zeo_protocol::{Oid, Tid};

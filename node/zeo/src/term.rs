@@ -116,7 +116,8 @@ impl Term {
         let info = reader.info();
         let mut coordinator = Coordinator::new(info.last, info.next_oid, timeout);
         if info.new_history {
-            writer.submit(Command::Commit(coordinator.begin_history(unix_now())).encode())?;
+            let commit = coordinator.begin_history(info.history.0 > 0, unix_now());
+            writer.submit(Command::Commit(commit).encode())?;
             writer.flush().await?;
         }
         Ok(Self {

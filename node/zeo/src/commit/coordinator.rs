@@ -15,8 +15,11 @@ use super::{Conflict, Refusal};
 use crate::limits::TID_MAX;
 
 /// The description of the empty transaction that follows a forced promotion.
-pub const NEW_HISTORY_DESCRIPTION: &[u8] =
-    b"Forced promotion: later transactions may have been lost";
+const FORCED_DESCRIPTION: &[u8] = b"Forced promotion: later transactions may have been lost";
+/// That of the one that follows a restore. The state does not tell it from a repair that lost data.
+const RESTORED_DESCRIPTION: &[u8] = b"Restored from a backup, or by a repair";
+/// The descriptions of the transactions that begin a history.
+pub const NEW_HISTORY_DESCRIPTIONS: [&[u8]; 2] = [FORCED_DESCRIPTION, RESTORED_DESCRIPTION];
 
 /// About a second. If the clock is behind, lost transactions have the tids right after the last
 /// surviving one, and the new history must not reuse them.
@@ -51,16 +54,22 @@ impl Coordinator {
         }
     }
 
-    /// The empty transaction after a forced promotion. It moves the last tid past the lost ones, so
-    /// that clients which cached them can connect and drop their caches.
-    pub fn begin_history(&mut self, unix_now: f64) -> Commit {
+    /// The empty transaction after a forced promotion or a restore. It moves the last tid past the lost
+    /// ones, so that clients which cached them can connect and drop their caches. Only the primary
+    /// chooses the description, so nodes of different versions store the same.
+    pub fn begin_history(&mut self, was_forced: bool, unix_now: f64) -> Commit {
+        let description = if was_forced {
+            FORCED_DESCRIPTION
+        } else {
+            RESTORED_DESCRIPTION
+        };
         let previous = self.last;
         self.last = Tid(previous.0.saturating_add(NEW_HISTORY_GAP)).next_at(unix_now);
         Commit {
             previous,
             tid: self.last,
             metadata: Metadata {
-                description: Bytes::from_static(NEW_HISTORY_DESCRIPTION),
+                description: Bytes::from_static(description),
                 ..Metadata::default()
             },
             new_objects: 0,

@@ -207,7 +207,7 @@ fn commits_form_a_chain_although_the_clock_stands_still() {
 #[test]
 fn a_new_history_avoids_the_tids_after_the_last_one_when_the_clock_is_behind() {
     let last = Tid::from_unix(UNIX_NOW);
-    let commit = Coordinator::new(last, X, TIMEOUT).begin_history(UNIX_NOW - 60.0);
+    let commit = Coordinator::new(last, X, TIMEOUT).begin_history(true, UNIX_NOW - 60.0);
     assert_eq!(commit.previous, last);
     assert!(commit.tid.0 > last.0 + 1_000_000);
 }

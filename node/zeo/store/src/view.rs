@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use quick_cache::sync::Cache;
+use standby_core::Epoch;
 use standby_zeo_protocol::{Oid, Tid};
 
 use crate::command::StageId;
@@ -38,8 +39,10 @@ pub struct Info {
     pub packed: Tid,
     /// Whether this node has yet to remove revisions for the last pack.
     pub compacting: bool,
-    /// Whether no transaction has been committed since a forced promotion.
+    /// Whether no transaction has been committed since a forced promotion, a restore or a repair.
     pub new_history: bool,
+    /// The epoch of the last forced promotion; zero if there was none.
+    pub history: Epoch,
     /// The number of ranges after the last pack in which a fast recovery skipped revisions.
     pub holes: usize,
     /// Whether an import has begun and not ended.
@@ -103,6 +106,7 @@ impl View {
             packed: pack.tid,
             compacting: self.compacted != pack,
             new_history: self.summary.new_history,
+            history: self.summary.history,
             holes: self
                 .holes
                 .iter()
