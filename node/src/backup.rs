@@ -1,5 +1,5 @@
-//! Archives, restores, verifies and lists backups, and follows another etcd. The decisions are made
-//! in [`standby_archive`] and [`standby_mirror`].
+//! Archives, restores, surveys, verifies and lists backups, and follows another etcd. The decisions are
+//! made in [`standby_archive`] and [`standby_mirror`].
 
 pub(crate) mod archiver;
 pub(crate) mod archives;
@@ -7,7 +7,9 @@ pub(crate) mod list;
 pub(crate) mod mirror;
 pub(crate) mod outcome;
 pub(crate) mod restore;
+mod snapshot;
 mod state;
+pub(crate) mod survey;
 pub(crate) mod verify;
 
 use standby_archive::{Archive, Catalog, Cluster, Error, Result, Store, StoreOptions};

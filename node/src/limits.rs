@@ -261,13 +261,23 @@ pub const FEED_LIST_MAX: usize = 32;
 pub const ARCHIVE_INTERVAL_MS: std::ops::RangeInclusive<u64> = 10..=86_400_000;
 /// An archiver without an operator takes a base backup this often.
 pub const ARCHIVE_BASE_EVERY_MS: u64 = 86_400_000;
-/// After this many intervals, an archiver rereads its credentials, checks for verifications and, if
-/// it is idle, records that its log is complete.
-pub const ARCHIVE_IDLE_INTERVALS: u32 = 6;
 /// An archiver lists its whole archive and applies the retention at least this often.
 pub const ARCHIVE_LIST_EVERY_MS: u64 = 3_600_000;
-/// Timeout for an archiver's search for other archives at its URL.
-pub const ARCHIVE_UNRELATED_MS: u64 = 10_000;
+/// An archiver looks for another writer of its archive at least this often. It needs two rounds to
+/// prove one.
+pub const ARCHIVE_RIVALS_EVERY_MS: u64 = 30_000;
+/// Maximum number of log objects that it remembers as its own between those rounds.
+pub const ARCHIVE_VETTED_MAX: usize = 4_096;
+/// It reads the other archives at its URL after this many idle periods, which is five minutes by default.
+pub const ARCHIVE_NEIGHBORS_IDLE_PERIODS: u32 = 5;
+/// It does so at least this often.
+pub const ARCHIVE_NEIGHBORS_EVERY_MS: u64 = 600_000;
+/// Timeout for reading and expiring them. An expiry that takes longer continues in a later round.
+pub const ARCHIVE_NEIGHBORS_MS: u64 = 600_000;
+/// A survey fails if the store or the source does not answer its first request within this time.
+pub const SURVEY_REACH_MS: u64 = 12_000;
+/// Kubernetes keeps only this much of a container's termination message.
+pub const TERMINATION_MESSAGE_BYTES_MAX: usize = 4_096;
 /// Timeout for listing the archives that a cluster descends from. A week of log takes 60 requests.
 pub const ARCHIVE_PREDECESSORS_MS: u64 = 120_000;
 /// An archiver's initial backoff after a failure.

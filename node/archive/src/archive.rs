@@ -3,27 +3,35 @@
 
 mod audit;
 mod listing;
+mod neighbors;
 mod removal;
 mod restores;
+mod runs;
+mod survey;
+mod tail;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED};
-use standby_core::{Entry, Epoch, Position};
+use standby_core::Epoch;
 
 pub use self::audit::Audit;
 pub use self::listing::{clusters, has_archive};
+pub use self::neighbors::Neighbors;
 pub use self::restores::find_source;
+pub use self::survey::Surveyor;
+pub use self::tail::Tail;
 use crate::batch::Cursor;
-use crate::catalog::Base;
+use crate::catalog::{Base, Catalog};
 use crate::error::{Error, Result};
 use crate::format::names::{self, BaseId, LogId, TipId};
-use crate::format::record::{self, Cluster, Marker, Tip};
+use crate::format::record::{self, Cluster, Link, Marker, Tip};
 use crate::format::{object, payload};
 use crate::limits::{OBJECT_MAX_BYTES, RECORD_MAX_BYTES, SMALL_REQUESTS_IN_FLIGHT_MAX};
 use crate::retention::Step;
+use crate::seam::Log;
 use crate::stamp::{Stamp, Trail};
 use crate::store::Store;
 
@@ -82,6 +90,14 @@ impl Archive {
     /// The ID of the cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// The archive `id` at the same URL.
+    fn sibling(&self, id: &str) -> Self {
+        Self {
+            cluster_id: id.to_owned(),
+            ..self.clone()
+        }
     }
 
     fn name(&self, history: Epoch, rest: &str) -> String {
@@ -158,7 +174,7 @@ impl Archive {
     pub async fn create(&self, cluster: &Cluster) -> Result<()> {
         match self.cluster().await {
             Ok(Some(existing)) => self.check_interface(&existing, &cluster.interface),
-            Ok(None) => self.put_record(&self.cluster_name(), cluster).await,
+            Ok(None) => self.put_cluster(cluster).await,
             Err(error) if error.reason != ARCHIVE_DAMAGED => Err(error),
             Err(_) => {
                 self.overwrite_record(cluster).await;
@@ -167,17 +183,22 @@ impl Archive {
         }
     }
 
-    /// Writes the archive's record again as it is. It would otherwise be the only object that outlives
-    /// the retention, and that a bucket's rule for old objects moves or deletes.
-    pub async fn renew(&self) {
+    /// Writes the archive's record again, with what `amend` changes. It would otherwise be the only
+    /// object that outlives the retention, and that a bucket's rule for old objects moves or deletes.
+    pub async fn renew(&self, amend: impl FnOnce(Cluster) -> Cluster) {
         if let Ok(Some(existing)) = self.cluster().await {
-            self.overwrite_record(&existing).await;
+            self.overwrite_record(&amend(existing)).await;
         }
+    }
+
+    /// Replaces the archive's record.
+    pub async fn put_cluster(&self, cluster: &Cluster) -> Result<()> {
+        self.put_record(&self.cluster_name(), cluster).await
     }
 
     /// A bucket may forbid this, and backups and restores work without a readable record.
     async fn overwrite_record(&self, cluster: &Cluster) {
-        if let Err(error) = self.put_record(&self.cluster_name(), cluster).await {
+        if let Err(error) = self.put_cluster(cluster).await {
             tracing::debug!(%error, "the archive's record stays as it is");
         }
     }
@@ -194,10 +215,16 @@ impl Archive {
         Err(Error::new(ARCHIVE_CONFLICT, message))
     }
 
-    async fn seal(&self, name: String, level: u32, payload: Vec<u8>) -> Result<Sealed> {
+    async fn seal(
+        &self,
+        name: String,
+        level: u32,
+        payload: Vec<u8>,
+        trailer: Vec<u8>,
+    ) -> Result<Sealed> {
         let store = self.store.clone();
         compute(move || {
-            let bytes = object::seal(&name, level, &payload, store.keys())?;
+            let bytes = object::seal_with_trailer(&name, level, &payload, &trailer, store.keys())?;
             Ok(Sealed { name, bytes })
         })
         .await
@@ -210,8 +237,11 @@ impl Archive {
         id: LogId,
         level: u32,
         payload: Vec<u8>,
+        link: Option<&Link>,
     ) -> Result<Sealed> {
-        self.seal(self.log_name(history, id), level, payload).await
+        let trailer = link.map_or_default(Link::encode);
+        self.seal(self.log_name(history, id), level, payload, trailer)
+            .await
     }
 
     /// Encodes a part of a base backup.
@@ -222,7 +252,8 @@ impl Archive {
         level: u32,
         payload: Vec<u8>,
     ) -> Result<Sealed> {
-        self.seal(self.part_name(base, part), level, payload).await
+        self.seal(self.part_name(base, part), level, payload, Vec::new())
+            .await
     }
 
     /// Uploads an object, and returns its size.
@@ -265,17 +296,17 @@ impl Archive {
     async fn read<T: Send + 'static>(
         &self,
         name: String,
-        decode: impl FnOnce(&str, Bytes) -> Result<T> + Send + 'static,
+        decode: impl FnOnce(&str, Bytes, &[u8]) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let bytes = self.fetch(&name).await?;
         let archive = self.clone();
         compute(move || {
             let is_plain = object::key_id(&bytes).is_none();
-            let payload = object::open(&name, bytes, archive.store.keys())?;
+            let (payload, trailer) = object::open_with_trailer(&name, bytes, archive.store.keys())?;
             if is_plain && archive.requires_encryption {
                 return Err(Error::unencrypted(&name));
             }
-            decode(&name, payload)
+            decode(&name, payload, &trailer)
         })
         .await
     }
@@ -283,33 +314,41 @@ impl Archive {
     /// The stamp of the archived log that ends at `end`, if the objects of `trail` show it.
     pub async fn stamp(&self, end: Cursor, trail: Trail) -> Result<Option<Stamp>> {
         for id in trail.logs {
-            let (previous, entries) = match self.read_log(end.history, id).await {
+            let log = match self.read_log(end.history, id).await {
                 Err(error) if error.is_unreadable() => return Ok(None),
                 log => log?,
             };
-            let mut stamp = Stamp::new(previous);
-            stamp.advance(previous, &entries, end.position);
-            if stamp.unix_ms.is_some() {
+            if let Some(stamp) = log.stamp_at(end.position).dated() {
                 return Ok(Some(stamp));
             }
         }
         Ok(trail.base)
     }
 
+    /// The time of the last write up to `end`, which is that of the last clock entry.
+    pub async fn last_write_ms(&self, catalog: &Catalog, end: Cursor) -> Result<Option<u64>> {
+        let stamp = self.stamp(end, catalog.trail(end, None)).await?;
+        Ok(stamp.and_then(|stamp| stamp.unix_ms))
+    }
+
     /// Reads the chunks in a part of a base backup.
     pub(crate) async fn read_part(&self, base: &Base, part: u32) -> Result<Vec<Bytes>> {
         let is_last = part + 1 == base.manifest.parts;
-        let decode = move |name: &str, bytes| payload::decode_part(name, is_last, bytes);
+        let decode = move |name: &str, bytes, _: &[u8]| payload::decode_part(name, is_last, bytes);
         self.read(self.part_name(base, part), decode).await
     }
 
-    /// Reads the position before a log object, and its entries.
-    pub(crate) async fn read_log(
-        &self,
-        history: Epoch,
-        id: LogId,
-    ) -> Result<(Position, Vec<Entry>)> {
-        let decode = move |name: &str, bytes| payload::decode_log(name, id, bytes);
+    /// Reads a log object.
+    pub(crate) async fn read_log(&self, history: Epoch, id: LogId) -> Result<Log> {
+        let decode = move |name: &str, bytes, trailer: &[u8]| {
+            let (previous, entries) = payload::decode_log(name, id, bytes)?;
+            Ok(Log {
+                id,
+                previous,
+                entries,
+                link: Link::decode(trailer),
+            })
+        };
         self.read(self.log_name(history, id), decode).await
     }
 

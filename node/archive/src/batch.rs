@@ -7,6 +7,7 @@ use crate::format::names::LogId;
 use crate::format::payload;
 use crate::format::record::Tip;
 use crate::limits::OBJECT_BYTES;
+use crate::stamp::Stamp;
 
 /// A position in one history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +33,10 @@ pub struct Batch {
     start: Cursor,
     last: Position,
     payload: Vec<u8>,
+    /// The stamp of the log at `start`.
+    follows: Stamp,
+    /// The one at `last`.
+    stamp: Stamp,
     /// The time of the last heartbeat whose entries have arrived.
     heartbeat_ms: u64,
     /// The time of the last clock entry that is not in the archiver's future (B7).
@@ -43,7 +48,15 @@ pub struct Batch {
 impl Batch {
     /// An empty batch whose entries will follow `start`.
     pub fn new(start: Cursor) -> Self {
+        Self::following(start, None)
+    }
+
+    /// Like [`Batch::new`], with the stamp of the log at `start` if that is known.
+    pub fn following(start: Cursor, stamp: Option<Stamp>) -> Self {
+        let stamp = stamp.unwrap_or(Stamp::new(start.position));
         Self {
+            follows: stamp,
+            stamp,
             start,
             last: start.position,
             payload: Vec::new(),
@@ -56,6 +69,11 @@ impl Batch {
     /// What precedes the batch.
     pub fn start(&self) -> Cursor {
         self.start
+    }
+
+    /// The last clock entry before the batch.
+    pub fn follows(&self) -> Option<Stamp> {
+        self.follows.dated()
     }
 
     /// Whether it has no entry.
@@ -91,7 +109,7 @@ impl Batch {
                 payload::begin_log(&mut self.payload, self.last);
             }
             payload::put_entry(&mut self.payload, entry);
-            self.last = position;
+            self.last = (self.stamp).advance(self.last, std::slice::from_ref(entry), position);
             let unix_ms = entry.unix_ms().filter(|ms| !is_future(*ms, now_ms));
             self.clock_ms = unix_ms.unwrap_or(self.clock_ms);
         }
@@ -139,7 +157,7 @@ impl Batch {
             last: self.last,
             until_ms: self.until_ms(),
         };
-        self.start.position = self.last;
+        (self.start.position, self.follows) = (self.last, self.stamp);
         (!self.is_empty()).then(|| (id, std::mem::take(&mut self.payload)))
     }
 }

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use jiff::Timestamp;
+use standby_core::lineage::End;
 use standby_core::{Epoch, Index, Position};
 
+use crate::batch::Cursor;
 use crate::clock::is_future;
 use crate::error::Error;
 use crate::format::names::{BaseId, LogId, TipId};
-use crate::format::record::{Cluster, End, Manifest};
+use crate::format::record::{Cluster, Manifest};
 use crate::limits::CLOCKS_AGREE_MS;
 
 /// A complete base backup.
@@ -97,6 +99,8 @@ pub struct History {
 pub struct Catalog {
     /// The histories, by the epoch in which they began.
     pub histories: BTreeMap<Epoch, History>,
+    /// The histories that an archiver has marked as written by two clusters (B3).
+    pub forks: BTreeSet<Epoch>,
     /// When the newest object was written, by the store's clock.
     pub stored_ms: u64,
 }
@@ -301,8 +305,28 @@ impl Catalog {
         ranges
     }
 
+    /// The base backups that were completed, whether or not they can be read.
+    pub(crate) fn all_bases(&self) -> impl Iterator<Item = &Base> {
+        self.damaged().map(|(base, _)| base).chain(self.bases())
+    }
+
+    /// Whether it has a base backup or a log object.
+    pub(crate) fn has_data(&self) -> bool {
+        let has_log = |history: &History| !history.logs.is_empty();
+        self.all_bases().next().is_some() || self.histories.values().any(has_log)
+    }
+
+    /// The last entry of `history` that a log object or a base backup holds.
+    pub fn head(&self, history: Epoch) -> Option<Cursor> {
+        let logs = self.histories.get(&history)?.logs.keys();
+        let bases = self.all_bases().filter(|base| base.history == history);
+        let all = (logs.map(|log| log.last)).chain(bases.map(|base| base.id.position()));
+        let position = all.max_by_key(|position| position.index)?;
+        Some(Cursor { history, position })
+    }
+
     /// Where the archive ends, whether or not that can be restored.
-    pub(crate) fn end(&self) -> End {
+    pub fn end(&self) -> End {
         let Some((&history, objects)) = self.histories.last_key_value() else {
             return End::default();
         };

@@ -9,6 +9,7 @@ pub mod record;
 pub use keys::Keys;
 
 use aws_lc_rs::digest::{Context, Digest, SHA256};
+use standby_core::lineage::End;
 use standby_core::{Epoch, Index, Position};
 
 /// The version of all objects.
@@ -32,7 +33,9 @@ pub fn decode_anything(bytes: &[u8]) {
     let _ = (names::BaseId::parse(&text), names::LogId::parse(&text));
     let _ = (names::TipId::parse(&text), object::key_id(bytes));
     let _ = record::decode::<record::Manifest>("name", bytes);
-    let _ = record::decode::<record::End>("name", bytes);
+    let _ = record::decode::<End>("name", bytes);
+    let _ = record::decode::<record::Cluster>("name", bytes);
+    let _ = (names::RunId::parse(&text), record::Link::decode(bytes));
     let files = [("k".to_owned(), vec![0; crate::limits::KEY_MIN_BYTES])];
     let keys = Keys::from_files(files.into()).unwrap_or_default();
     let object = [bytes, checksum("name", &[bytes]).as_ref()].concat();

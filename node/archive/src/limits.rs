@@ -56,3 +56,25 @@ pub const PREDECESSORS_MAX: usize = 10;
 /// An archive that was written more recently may belong to a cluster in another Kubernetes. An idle
 /// archiver with the longest interval writes every six hours.
 pub const ABANDONED_AFTER_MS: u64 = 7 * 3_600_000;
+/// After this many intervals, an archiver rereads its credentials, checks for verifications and, if
+/// it is idle, records that its log is complete.
+pub const IDLE_INTERVALS: u32 = 6;
+/// The interval that is assumed for an archive whose record has none. It is the flag's default.
+pub const INTERVAL_DEFAULT_MS: u64 = 10_000;
+/// An idle archiver may be late by a quarter of its idle period, and by at least this, because it
+/// waits for a heartbeat and for the store.
+pub const IDLE_MARGIN_MIN_MS: u64 = 3_000;
+/// The store's clock may be this far behind before a living archiver is taken for a stopped one.
+pub const STORE_CLOCK_SKEW_MS: u64 = 30_000;
+/// Interval between the polls of an archive that is watched for a writer.
+pub const WATCH_POLL_MS: u64 = 1_000;
+/// Number of log objects at an archive's end that a survey reads, to find a fork between them.
+pub const SURVEY_LOGS_MAX: usize = 3;
+/// Maximum size of a survey's JSON. The rest of a termination message's 4,096 bytes is for its text.
+pub const SURVEY_BYTES_MAX: usize = 3_800;
+/// A survey that does not fit shortens its problems to this many characters before it drops facts.
+pub const SURVEY_PROBLEM_CHARS: usize = 160;
+/// Maximum length of a source's fingerprint.
+pub const FINGERPRINT_BYTES_MAX: usize = 80;
+/// Maximum length of a cluster ID that is reported.
+pub const ID_BYTES_MAX: usize = 64;

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use standby_control::archive::{ARCHIVE_AMBIGUOUS, ARCHIVE_NOT_FOUND};
+use standby_core::lineage::{ArchiveSummary, End, mark_superseded};
 
 use crate::catalog::{Clusters, rfc3339};
 use crate::error::{Error, Result};
-use crate::format::record::{Cluster, End};
+use crate::format::record::Cluster;
 use crate::limits::LISTED_MAX;
 
-const CHOOSE: &str = "choose the source with --source-cluster-id, or clusterId in the manifest";
+const CHOOSE: &str = "choose the source with --source-cluster-id";
 
 /// How far an archive reaches.
 #[derive(Debug, Default)]
@@ -46,14 +47,27 @@ impl Lineage {
         Some(extent.end > *extent.restores.get(successor)?)
     }
 
-    fn is_superseded(&self, id: &str) -> bool {
-        let is_restorable = |successor: &str| {
-            let extent = self.extents.get(successor);
-            extent.is_some_and(|extent| extent.until_ms.is_some())
+    /// The IDs of the archives that another one has replaced.
+    fn superseded(&self) -> BTreeSet<String> {
+        let summary = |(id, extent): (&String, &Extent)| {
+            let record = self.clusters.intact.iter().find(|(other, _)| other == id);
+            let replaces = record.map_or_default(|(_, record)| {
+                let source = record.restored_from.as_ref();
+                let source = source.and_then(|source| self.extents.get(source));
+                record.replaces(source.and_then(|source| source.restores.get(id).copied()))
+            });
+            ArchiveSummary {
+                id: id.clone(),
+                end: extent.end,
+                replaces,
+                problem: (extent.until_ms.is_none()).then(|| "it has no backup".to_owned()),
+                ..ArchiveSummary::default()
+            }
         };
-        self.successors(id).any(|successor| {
-            self.has_grown(id, successor) == Some(false) && is_restorable(successor)
-        })
+        let mut all: Vec<_> = self.extents.iter().map(summary).collect();
+        mark_superseded(&mut all);
+        all.retain(|archive| archive.is_superseded);
+        all.into_iter().map(|archive| archive.id).collect()
     }
 
     /// Returns the `named` archive, or else the only one that no other supersedes. If there are several,
@@ -75,9 +89,10 @@ impl Lineage {
             );
             return Err(Error::new(ARCHIVE_AMBIGUOUS, message));
         }
+        let superseded = self.superseded();
         let is_candidate = |id: &str| match named {
             Some(named) => named == id,
-            None => !self.is_superseded(id),
+            None => !superseded.contains(id),
         };
         let candidates: Vec<_> = intact.iter().filter(|(id, _)| is_candidate(id)).collect();
         let mut without_record = damaged.iter().filter(|(id, _)| is_candidate(id));
@@ -144,32 +159,6 @@ impl Lineage {
         }
         listed.join(", ")
     }
-}
-
-/// The newest archives that no chain of restores connects with one of `related`, oldest first.
-pub(crate) fn unrelated<'a>(clusters: &'a Clusters, mut related: BTreeSet<&'a str>) -> Vec<String> {
-    let restores = || {
-        let all = clusters.intact.iter();
-        all.filter_map(|(id, cluster)| Some([id.as_str(), cluster.restored_from.as_deref()?]))
-    };
-    // Follow restores in both directions, until none connects a related archive with another one.
-    while let Some(pair) =
-        restores().find(|[to, from]| related.contains(to) != related.contains(from))
-    {
-        related.extend(pair);
-    }
-    let damaged = clusters.damaged.iter().map(|(id, _)| id);
-    let all = damaged.chain(clusters.intact.iter().map(|(id, _)| id));
-    // A message suggests a command with one of these IDs, so they must be safe to paste into a shell.
-    let is_id = |id: &str| {
-        id.chars()
-            .all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
-    };
-    let mut ids: Vec<_> = all
-        .filter(|id| is_id(id) && !related.contains(id.as_str()))
-        .cloned()
-        .collect();
-    ids.split_off(ids.len().saturating_sub(LISTED_MAX))
 }
 
 #[cfg(test)]

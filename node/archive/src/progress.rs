@@ -1,6 +1,8 @@
 //! An archiver's decisions: where its log continues, and when it takes a base backup. Log and base
 //! backups are uploaded concurrently, and the log starts at the position of the first base backup.
 
+use std::collections::BTreeSet;
+
 use standby_control::archive::{ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, SOURCE_UNREACHABLE};
 use standby_core::feed::BaseInfo;
 use standby_core::{Epoch, Index};
@@ -11,7 +13,7 @@ use crate::clock::is_future;
 use crate::error::{Error, Result};
 use crate::format::names::{BaseId, LogId, TipId};
 use crate::format::record::{Manifest, Tip};
-use crate::limits::{GAP_DELAY_MS, LOG_PER_BASE_BYTES, STAMP_OBJECTS_MAX};
+use crate::limits::{GAP_DELAY_MS, LOG_PER_BASE_BYTES};
 use crate::stamp::{Likeness, Trail};
 
 /// Why a base backup is taken.
@@ -44,6 +46,8 @@ pub struct Progress {
     /// The highest history that is known to exist.
     history: Epoch,
     is_diverged: bool,
+    /// The histories that two clusters have written, and that therefore take no more objects (B3).
+    forks: BTreeSet<Epoch>,
     running: Option<Base>,
     /// The latest tip, which may not be uploaded yet.
     tip: Option<(Epoch, Tip)>,
@@ -77,7 +81,24 @@ impl Progress {
 
     /// Where the log continues.
     pub fn cursor(&self) -> Option<Cursor> {
-        self.cursor
+        self.cursor.filter(|cursor| !self.is_forked(cursor.history))
+    }
+
+    /// Whether two clusters have written `history`.
+    pub fn is_forked(&self, history: Epoch) -> bool {
+        self.forks.contains(&history)
+    }
+
+    /// Another cluster has written `history` too.
+    pub fn forked(&mut self, history: Epoch) {
+        self.forks.insert(history);
+    }
+
+    /// The error of the newest history, if that is forked.
+    pub fn fork(&self) -> Option<Error> {
+        let message = "two clusters with one ID have written this archive, as after a volume was \
+                       cloned; back up to another URL, and keep this archive";
+        (self.is_forked(self.history)).then(|| Error::new(ARCHIVE_CONFLICT, message))
     }
 
     /// The base backup that is being uploaded.
@@ -94,6 +115,7 @@ impl Progress {
     /// may still be able to fill.
     pub fn listed(&mut self, catalog: Catalog) {
         let was_anchored = self.is_anchored();
+        self.forks.extend(&catalog.forks);
         let before = std::mem::replace(&mut self.catalog, catalog);
         self.catalog.merge(self.recent.clone());
         self.ranges = self.catalog.ranges();
@@ -143,45 +165,23 @@ impl Progress {
     /// The last position that the newest history holds, or is about to.
     pub fn head(&self) -> Option<Cursor> {
         let history = self.history;
-        let logs = self.catalog.histories.get(&history).into_iter();
-        let logs = logs.flat_map(|history| history.logs.keys().map(|log| log.last));
-        let bases = self.all_bases().filter(|base| base.history == history);
-        let cursor = self.cursor.filter(|cursor| cursor.history == history);
-        let all = logs
-            .chain(bases.map(|base| base.id.position()))
-            .chain(cursor.map(|cursor| cursor.position));
+        let running = self.running.map(|base| (base.history, base.id.position()));
+        let cursors = self.catalog.head(history).into_iter().chain(self.cursor);
+        let all = running
+            .into_iter()
+            .chain(cursors.map(|at| (at.history, at.position)));
+        let all = all.filter_map(|(epoch, position)| (epoch == history).then_some(position));
         let position = all.max_by_key(|position| position.index)?;
         Some(Cursor { history, position })
     }
 
     fn all_bases(&self) -> impl Iterator<Item = &Base> {
-        let damaged = self.catalog.damaged().map(|(base, _)| base);
-        damaged.chain(self.catalog.bases()).chain(&self.running)
+        self.catalog.all_bases().chain(&self.running)
     }
 
     /// Where to find the stamp of the log that ends at `end`.
     pub fn trail(&self, end: Cursor) -> Trail {
-        let mut index = end.position.index;
-        let mut trail = Trail::default();
-        let bases = self
-            .all_bases()
-            .filter(|base| base.history == end.history && base.id.index <= index);
-        let base = bases
-            .filter(|base| base.manifest.stamp.is_some())
-            .max_by_key(|base| base.order());
-        let reached = |index| base.filter(|base| base.id.index >= index);
-        let logs = self.catalog.histories.get(&end.history).into_iter();
-        for log in logs.flat_map(|history| history.logs.keys().rev()) {
-            if reached(index).is_some() || trail.logs.len() == STAMP_OBJECTS_MAX {
-                break;
-            }
-            if (log.first..=log.last.index).contains(&index) {
-                trail.logs.push(*log);
-                index = Index(log.first.0 - 1);
-            }
-        }
-        trail.base = reached(index).and_then(|base| base.manifest.stamp);
-        trail
+        self.catalog.trail(end, self.running.as_ref())
     }
 
     /// Decides whether a source may continue the log at `at`, given how its log compares there and
@@ -244,7 +244,8 @@ impl Progress {
 
     /// Names the latest tip for its upload, unless the archive has it.
     pub fn next_tip(&mut self) -> Option<(Epoch, TipId)> {
-        let (history, Tip { index, unix_ms }) = self.tip?;
+        let (history, Tip { index, unix_ms }) =
+            self.tip.filter(|(epoch, _)| !self.is_forked(*epoch))?;
         let stored = self
             .catalog
             .histories
@@ -344,7 +345,7 @@ impl Progress {
         if !self.is_listed {
             return None;
         }
-        if self.is_diverged {
+        if self.is_diverged || self.is_forked(self.history) {
             return Some(Cause::Diverged);
         }
         if self.unrepaired().is_some() {
@@ -381,6 +382,17 @@ impl Progress {
     ) -> Result<Base> {
         let position = info.position;
         let history = info.history;
+        if history < self.history {
+            let message = format!(
+                "the archive has the newer history {}, which the source lacks; if a copy of the \
+                 cluster has begun it, back up to another URL, and keep this archive",
+                self.history.0
+            );
+            return Err(Error::new(ARCHIVE_CONFLICT, message));
+        }
+        if let Some(error) = self.fork().filter(|_| history == self.history) {
+            return Err(error);
+        }
         let before = before.filter(|(head, _)| head.history == history);
         let differs = |(head, likeness): &(Cursor, Likeness)| {
             let same = self
@@ -403,9 +415,7 @@ impl Progress {
             );
             return Err(Error::new(ARCHIVE_CONFLICT, message));
         }
-        if history < self.history
-            || before.is_some_and(|(head, _)| head.position.index > position.index)
-        {
+        if before.is_some_and(|(head, _)| head.position.index > position.index) {
             let message = format!("the source is at {position}, which is behind the archive");
             return Err(Error::new(SOURCE_UNREACHABLE, message));
         }

@@ -5,10 +5,8 @@ use std::time::{Duration, Instant};
 
 use backon::{ConstantBuilder, Retryable as _};
 use futures::{Stream, StreamExt as _, stream};
-use standby_control::archive::{
-    ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR,
-};
-use standby_core::{Entry, Epoch, Index, Position};
+use standby_control::archive::{ARCHIVE_DAMAGED, NEWER_FORMAT, STORE_UNREACHABLE, VOLUME_ERROR};
+use standby_core::{Entry, Epoch, Index};
 use standby_interface::{MachineError, StateMachine};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -16,6 +14,7 @@ use crate::archive::Archive;
 use crate::catalog::{Base, Catalog, rfc3339};
 use crate::error::{Error, Result};
 use crate::limits::{FETCH_ATTEMPTS_MAX, FETCH_RETRY_MS, FETCHES_IN_FLIGHT_MAX, PROGRESS_EVERY_MS};
+use crate::seam::Seam;
 use crate::target::{self, Choice, Plan, Target};
 use crate::time::Search;
 
@@ -34,7 +33,7 @@ fn checked<T>(result: Result<T, MachineError>) -> Result<T> {
 }
 
 /// A short outage of the store must not make a long restore start over.
-async fn retrying<T, F: Future<Output = Result<T>>>(fetch: impl Fn() -> F) -> Result<T> {
+pub(crate) async fn retrying<T, F: Future<Output = Result<T>>>(fetch: impl Fn() -> F) -> Result<T> {
     let pauses = ConstantBuilder::new()
         .with_delay(Duration::from_millis(FETCH_RETRY_MS))
         .with_max_times(FETCH_ATTEMPTS_MAX - 1);
@@ -100,7 +99,7 @@ pub async fn locate(
         let history = ranges[0].history;
         let mut indexes = Vec::new();
         let mut is_open = false;
-        let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.1);
+        let read = async |id| Ok(retrying(|| archive.read_log(history, id)).await?.entries);
         for search in ranges
             .iter()
             .filter_map(|range| Search::new(catalog, *range, time_ms, now_ms))
@@ -173,24 +172,13 @@ pub async fn replay_log(
     });
     let mut logs = std::pin::pin!(logs);
     let mut logged = Instant::now();
-    let mut before = Vec::new();
-    for (done, id) in plan.logs.iter().enumerate() {
+    let mut seam = Seam::new(&plan.base, machine.applied());
+    for done in 0..plan.logs.len() {
         if is_reached(target, machine) {
             break;
         }
         let Some(log) = logs.next().await else { break };
-        let (previous, all) = log?;
-        if let Some(index) = first_difference(&before, &all) {
-            let message = format!(
-                "the log object {id} and the one before it have different entries at index {index}, \
-                 so two copies of the cluster were archived to one URL; choose an earlier target"
-            );
-            return Err(Error::new(ARCHIVE_CONFLICT, message));
-        }
-        let entries = continuing(machine.applied(), previous, &all).ok_or_else(|| {
-            let what = format!("it does not continue the log at {}", machine.applied());
-            Error::damaged(&id.to_string(), what)
-        })?;
+        let entries = seam.join(log?)?;
         let is_beyond =
             |entry: &Entry| matches!(target, Target::Index(end) if entry.position.index > end);
         let end = entries.iter().position(is_beyond);
@@ -198,18 +186,9 @@ pub async fn replay_log(
         if end.is_some() {
             break;
         }
-        before = all;
         log_progress(&mut logged, "replaying", done + 1, plan.logs.len());
     }
     Ok(())
-}
-
-/// Where two overlapping log objects contradict each other (B3).
-fn first_difference(earlier: &[Entry], later: &[Entry]) -> Option<Index> {
-    let first = later.first()?.position.index;
-    let shared = &earlier[earlier.partition_point(|entry| entry.position.index < first)..];
-    let differing = shared.iter().zip(later).find(|(one, other)| one != other);
-    differing.map(|(entry, _)| entry.position.index)
 }
 
 fn is_reached(target: Target, machine: &impl StateMachine) -> bool {
@@ -218,13 +197,6 @@ fn is_reached(target: Target, machine: &impl StateMachine) -> bool {
         Target::Index(index) => machine.applied().index >= index,
         Target::Latest => false,
     }
-}
-
-/// The entries after `applied`, if the object contains or directly follows that position (V6).
-fn continuing(applied: Position, previous: Position, entries: &[Entry]) -> Option<&[Entry]> {
-    let known = usize::try_from(applied.index.0.checked_sub(previous.index.0)?).ok()?;
-    let (known, rest) = entries.split_at_checked(known)?;
-    (known.last().map_or(previous, |entry| entry.position) == applied).then_some(rest)
 }
 
 fn apply(machine: &mut impl StateMachine, mut entries: &[Entry], target: Target) -> Result<()> {

@@ -19,6 +19,15 @@ pub struct Policy {
     pub keep_verified: bool,
 }
 
+impl Policy {
+    /// The time by which objects expire; `None` while the archiver's clock has not been steady (B7).
+    pub(crate) fn now_ms(self, catalog: &Catalog, now: Now) -> Option<u64> {
+        let needed_ms = RETENTION_STEADY_MS.min(self.window_ms).min(self.delay_ms);
+        // Time has passed only if both the archiver's clock and the store's say so.
+        (now.steady_ms >= needed_ms).then(|| now.unix_ms.min(catalog.stored_ms))
+    }
+}
+
 /// One step of a cleanup, in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -60,15 +69,9 @@ fn oldest_kept(catalog: &Catalog, policy: Policy, now_ms: u64) -> Option<&Base> 
 
 /// The steps that are due, which are independent of each other. `running` is being uploaded.
 pub fn plan(catalog: &Catalog, policy: Policy, running: Option<BaseId>, now: Now) -> Vec<Step> {
-    if now.steady_ms
-        < RETENTION_STEADY_MS
-            .min(policy.window_ms)
-            .min(policy.delay_ms)
-    {
+    let Some(now_ms) = policy.now_ms(catalog, now) else {
         return Vec::new();
-    }
-    // Time has passed only if both the archiver's clock and the store's say so.
-    let now_ms = now.unix_ms.min(catalog.stored_ms);
+    };
     let oldest = oldest_kept(catalog, policy, now_ms);
     // A damaged base backup stays as long as an intact one, because its part or key may return.
     let all = catalog

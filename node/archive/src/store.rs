@@ -28,6 +28,7 @@ use self::options::Secrets;
 pub use self::options::{Addressing, Checksum, StoreOptions};
 pub use self::tls::trusting;
 use crate::error::{Error, Result};
+use crate::fingerprint::fingerprint;
 use crate::format::Keys;
 use crate::limits::DOWNLOAD_BYTES;
 
@@ -223,19 +224,33 @@ impl Store {
         listed.is_ok_and(|listing| listing.objects.iter().all(|object| object.name != file))
     }
 
-    /// Copies an object of any size to `out`.
-    pub async fn download(&self, name: &str, out: &mut impl Write) -> Result<()> {
-        let path = self.path(name)?;
-        let failed = |error| self.error("read", name, &error);
-        let size = match self.call(self.client.head(&path)).await {
+    /// The metadata of an etcd snapshot.
+    async fn head(&self, name: &str) -> Result<ObjectMeta> {
+        match self.call(self.client.head(&self.path(name)?)).await {
             Err(object_store::Error::NotFound { .. }) => {
                 // Only a listing tells a missing bucket from a missing object.
                 self.list_dir(name).await?;
                 let message = format!("{}/{name} does not exist", self.url);
-                return Err(Error::new(INVALID_SNAPSHOT, message));
+                Err(Error::new(INVALID_SNAPSHOT, message))
             }
-            meta => meta.map_err(failed)?.size,
-        };
+            meta => meta.map_err(|error| self.error("read", name, &error)),
+        }
+    }
+
+    /// A fingerprint of an object that differs once the object is replaced.
+    pub async fn fingerprint(&self, name: &str) -> Result<String> {
+        let meta = self.head(name).await?;
+        // A file's tag has its inode number, which a network file system need not keep.
+        let tag = meta.e_tag.filter(|_| self.root.is_none());
+        let version = tag.unwrap_or_else(|| meta.last_modified.timestamp_micros().to_string());
+        Ok(fingerprint(&format!("object {} {version}", meta.size)))
+    }
+
+    /// Copies an object of any size to `out`.
+    pub async fn download(&self, name: &str, out: &mut impl Write) -> Result<()> {
+        let path = self.path(name)?;
+        let failed = |error| self.error("read", name, &error);
+        let size = self.head(name).await?.size;
         let mut start = 0;
         while start < size {
             let end = size.min(start + DOWNLOAD_BYTES);
@@ -284,10 +299,26 @@ impl Store {
         Ok(Listing { objects, dirs })
     }
 
+    /// Whether an object is below `dir`. A versioned bucket also lists directories that hold only delete
+    /// markers, and a hierarchical one keeps empty directories.
+    pub(crate) async fn has_object(&self, dir: &str) -> Result<bool> {
+        let mut objects = std::pin::pin!(self.list(dir)?);
+        Ok(objects.try_next().await?.is_some())
+    }
+
     /// The objects below `dir`, one page of the listing at a time.
     pub(crate) fn list<'a>(
         &'a self,
         dir: &'a str,
+    ) -> Result<impl Stream<Item = Result<Listed>> + 'a> {
+        self.list_after(dir, None)
+    }
+
+    /// Like [`Store::list`], but begins after a name in a flat directory. A store may ignore that.
+    pub(crate) fn list_after<'a>(
+        &'a self,
+        dir: &'a str,
+        after: Option<String>,
     ) -> Result<impl Stream<Item = Result<Listed>> + 'a> {
         let path = self.path(dir)?;
         let objects = if let Some(root) = &self.root {
@@ -295,10 +326,17 @@ impl Store {
                 Found::Object(object) => Some(object),
                 Found::Directory(_) => None,
             };
-            let entries = directory::list(root.join(path.as_ref()), usize::MAX);
+            let after = after.unwrap_or_default();
+            let entries = directory::list_after(root.join(path.as_ref()), usize::MAX, after);
             entries.map_ok(object).boxed()
         } else {
-            let objects = self.client.list(Some(&path));
+            let objects = match after {
+                Some(after) => {
+                    let offset = self.path(&format!("{dir}/{after}"))?;
+                    self.client.list_with_offset(Some(&path), &offset)
+                }
+                None => self.client.list(Some(&path)),
+            };
             objects
                 .map_ok(move |object| Listed::below(&path, &object))
                 .boxed()

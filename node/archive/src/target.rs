@@ -1,6 +1,8 @@
 //! Chooses the objects that restore a target, or that verify the newest base backup.
 
-use standby_control::archive::{ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, TARGET_OUT_OF_RANGE};
+use standby_control::archive::{
+    ARCHIVE_CONFLICT, ARCHIVE_DAMAGED, ARCHIVE_NOT_FOUND, TARGET_OUT_OF_RANGE,
+};
 use standby_core::{Epoch, Index, NewHistory};
 use standby_interface::Jump;
 
@@ -162,6 +164,11 @@ fn check_is_latest(catalog: &Catalog, choice: Choice, range: &Range) -> Result<(
         );
         return Err(out_of_range(catalog, &what));
     }
+    if catalog.forks.contains(&range.history) && choice.base.is_none() {
+        let what = "two copies of the cluster have written the archive, so its end may be that of \
+                    either; choose an earlier time";
+        return Err(with_ranges(ARCHIVE_CONFLICT, catalog, what));
+    }
     let history = catalog.histories.get(&range.history);
     let highest = history.map_or(Index(0), crate::catalog::History::highest_index);
     if highest > range.end.index {
@@ -195,6 +202,22 @@ pub fn verification(catalog: &Catalog) -> Result<(Plan, Option<Plan>)> {
     let target = Target::Index(latest.base.id.index);
     let replay = previous.map(|base| Plan::new(catalog, *base, target));
     Ok((latest, replay))
+}
+
+/// Whether `mark` is from before a restored cluster began, so that it belongs to a predecessor.
+///
+/// A cluster that kept its source's revisions has used the later ones again for other data, also where
+/// retention has removed them since. So only a jump proves that a revision was never its own. A
+/// transaction ID is a time, which two clusters do not share.
+pub fn precedes(catalog: &Catalog, mark: u64, is_revision: bool) -> bool {
+    // A base backup whose manifest is damaged has the mark 0.
+    let oldest = catalog.all_bases().min_by_key(|base| base.order());
+    oldest.is_some_and(|base| {
+        let distance = base.manifest.mark.saturating_sub(mark);
+        // The jump of a forced promotion is the cluster's own.
+        let has_jumped = distance >= JUMP_ENTRIES && base.history == Epoch(0);
+        distance > 0 && (has_jumped || !is_revision)
+    })
 }
 
 /// The jump for a restore at `now_ms` from a source that began at `created_ms`. It grows with time,

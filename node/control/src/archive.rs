@@ -1,13 +1,22 @@
-//! Names that the operator shares with `standby-node archive`, `restore` and `verify`.
+//! Names that the operator shares with `standby-node archive`, `restore`, `survey` and `verify`.
 
 /// The site as which an archiver subscribes to the feed. Its certificate comes from the feed CA, so
 /// it opens no other port. The dot keeps it apart from the names of users' sites.
 pub const SITE: &str = "archiver.backup";
 
+/// The variable in which an archiver gets the JSON of its cluster's origin.
+pub const ORIGIN_VARIABLE: &str = "STANDBY_ORIGIN";
+/// The variable that sets `restore --unless-in-use`. Unlike a flag, 0.10.0 ignores it.
+pub const UNLESS_IN_USE_VARIABLE: &str = "STANDBY_UNLESS_IN_USE";
+
 /// A restore succeeded, or the volume needed none.
 pub const RESTORED: &str = "Restored";
 /// `restore --if-present` listed the store, found no archive, and left the volume empty.
 pub const NO_ARCHIVE: &str = "NoArchive";
+/// `restore --unless-in-use` saw the archive grow, and left the volume empty.
+pub const ARCHIVE_IN_USE: &str = "ArchiveInUse";
+/// A survey succeeded.
+pub const SURVEYED: &str = "Surveyed";
 /// A verification succeeded.
 pub const VERIFIED: &str = "Verified";
 
@@ -23,7 +32,7 @@ pub const BUCKET_NOT_FOUND: &str = "BucketNotFound";
 pub const ARCHIVE_NOT_FOUND: &str = "ArchiveNotFound";
 /// The URL holds the archives of several clusters, and none was chosen.
 pub const ARCHIVE_AMBIGUOUS: &str = "ArchiveAmbiguous";
-/// The archive belongs to another interface or another history.
+/// The archive belongs to another interface or another history, or two clusters have written it.
 pub const ARCHIVE_CONFLICT: &str = "ArchiveConflict";
 /// An object is missing, truncated or fails its checksum.
 pub const ARCHIVE_DAMAGED: &str = "ArchiveDamaged";

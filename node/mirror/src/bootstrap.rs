@@ -26,7 +26,7 @@ use crate::source::Source;
 use crate::spool::Spool;
 use crate::volume::volume_error;
 use crate::warning::warning_suffix;
-use crate::{kine, v2};
+use crate::{fingerprint, kine, v2};
 
 /// How to copy a running etcd.
 pub struct Bootstrap<'a> {
@@ -48,6 +48,8 @@ pub struct Bootstrap<'a> {
 pub struct Copied {
     /// The source.
     pub description: String,
+    /// Its [`fingerprint`](crate::fingerprint()) at the copied revision.
+    pub fingerprint: String,
     /// Text to append to the message. Each remark in it starts with a semicolon.
     pub warnings: String,
 }
@@ -116,7 +118,7 @@ impl Bootstrap<'_> {
         }
         let source = reconnect().await?;
         warnings += &if let Some(spool) = spool {
-            self.catch_up(source, spool, state, spare_bytes).await?
+            self.catch_up(&source, spool, state, spare_bytes).await?
         } else {
             let copied = state.view().current_revision();
             let writes = later_writes(&source, copied, auth_digest).await?;
@@ -124,6 +126,7 @@ impl Bootstrap<'_> {
         };
         Ok(Copied {
             description,
+            fingerprint: fingerprint::at_revision(&source, state.view().current_revision()),
             warnings,
         })
     }
@@ -140,7 +143,7 @@ impl Bootstrap<'_> {
     /// Applies the writes that the source took during the copy, and returns warnings.
     async fn catch_up(
         &self,
-        source: Source,
+        source: &Source,
         spool: Spool,
         state: &mut EtcdState,
         spare_bytes: u64,

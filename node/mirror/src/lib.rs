@@ -5,6 +5,7 @@
 
 mod bootstrap;
 mod connection;
+mod fingerprint;
 mod follower;
 mod frozen;
 mod keys;
@@ -24,6 +25,7 @@ mod volume;
 mod warning;
 
 pub use bootstrap::{Bootstrap, Copied};
+pub use fingerprint::fingerprint;
 pub use keys::KeyClient;
 pub use omissions::Omissions;
 pub use options::SourceOptions;

@@ -1,6 +1,7 @@
-//! The `archive` command: a subscriber of the feed that uploads what it receives. Three tasks share
-//! one [`Progress`]: [`log`] archives entries, [`base`] takes base backups, and [`upkeep`] lists the
-//! archive and deletes from it. Each retries forever, and reports why it fails (B2).
+//! The `archive` command: a subscriber of the feed that uploads what it receives. Its tasks share one
+//! [`Progress`]: [`log`] archives entries, [`base`] takes base backups, [`upkeep`] lists the archive and
+//! deletes from it, and [`record`] describes the archive. Each retries forever, and reports why it
+//! fails (B2). [`rivals`] watches for another writer, and [`neighbors`] reads the other archives.
 //!
 //! It subscribes as the site `archiver.backup`. That certificate comes from the feed CA, and the
 //! one of its control port is valid only for a server, so neither opens another port of a node.
@@ -9,18 +10,25 @@ mod base;
 mod control;
 mod failure_log;
 mod log;
+mod neighbors;
 mod options;
+mod record;
+mod rivals;
 mod source;
 mod upkeep;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use standby_archive::retention::Now;
-use standby_archive::{Archive, Cursor, Error, Progress, Range, Result, Stamp, SteadyClock};
-use standby_core::Backoff;
+use standby_archive::{
+    Archive, Cursor, Error, LogId, Progress, Range, Result, RunId, Stamp, SteadyClock,
+};
+use standby_control::archive::ARCHIVE_CONFLICT;
 use standby_core::feed::Source;
+use standby_core::{Backoff, Epoch};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -40,6 +48,7 @@ enum Task {
     Upkeep,
     Log,
     Base,
+    Record,
 }
 
 /// What the tasks share.
@@ -50,12 +59,14 @@ struct State {
     archive: Option<Archive>,
     /// The nodes to subscribe to, most preferred first.
     sources: Vec<Source>,
+    /// The operator has named the sources, even if there are none.
+    is_configured: bool,
     /// A base backup must be no older than this.
     base_after_ms: u64,
     /// The latest failure of each [`Task`] that is failing.
-    failures: [Option<Error>; 3],
+    failures: [Option<Error>; 4],
     /// What was logged of each.
-    failure_logs: [FailureLog; 3],
+    failure_logs: [FailureLog; 4],
     /// The node whose log is being archived.
     source: Option<String>,
     lag_bytes: u64,
@@ -65,7 +76,17 @@ struct State {
     stamp: Option<(Cursor, Stamp)>,
     /// A base backup is newer than the last tip.
     is_tip_due: bool,
-    /// The other archives at the URL that this cluster does not descend from.
+    /// Whether the source that was compared last has the archive's log.
+    is_own: Option<bool>,
+    /// The archive's record may not have the cluster's origin yet.
+    is_origin_due: bool,
+    /// The record of this process's start, once it is stored.
+    opened: Option<RunId>,
+    /// The last entry that was received, and a time at which no later one was committed.
+    received: Option<(Cursor, u64)>,
+    /// The newest log objects that are known to hold this cluster's entries.
+    vetted: BTreeSet<(Epoch, LogId)>,
+    /// The other archives at the URL that this cluster does not supersede.
     unrelated: Vec<String>,
     /// The archives at the URL that it does descend from, newest first.
     predecessors: Vec<(String, Vec<Range>)>,
@@ -111,6 +132,7 @@ pub(crate) fn run(options: Options) -> Result<String> {
         run: uuid::Uuid::new_v4().simple().to_string(),
         state: watch::Sender::new(State {
             sources: options.sources(),
+            is_origin_due: options.origin.is_some(),
             ..State::default()
         }),
         options,
@@ -134,6 +156,7 @@ impl Archiver {
         tracing::info!(
             url = self.options.store.url,
             interval_ms,
+            run = self.run,
             "archiver started"
         );
         let stopped = async {
@@ -142,11 +165,18 @@ impl Archiver {
             tokio::time::sleep(Duration::from_millis(ARCHIVE_FLUSH_AT_EXIT_MS)).await;
         };
         // Only the log's task ends by itself, once it has uploaded what it has received.
+        let archived = async {
+            self.archive_log().await;
+            self.close().await;
+        };
         tokio::select! {
             () = stopped => {}
-            () = self.archive_log() => {}
+            () = archived => {}
             never = self.take_bases() => match never {},
             never = self.keep_up() => match never {},
+            never = self.keep_records() => match never {},
+            never = Box::pin(self.watch_rivals()) => match never {},
+            never = Box::pin(self.watch_neighbors()) => match never {},
         }
         Ok(())
     }
@@ -206,6 +236,12 @@ impl Archiver {
 }
 
 impl State {
+    /// Whether another cluster has written the archive, so that this one must leave it as it is (B3).
+    fn has_conflict(&self) -> bool {
+        let mut failures = self.failures.iter().flatten();
+        self.progress.fork().is_some() || failures.any(|error| error.reason == ARCHIVE_CONFLICT)
+    }
+
     /// The source to try after `failures` failed attempts.
     fn source_after(&self, failures: u32) -> Option<Source> {
         let at = (failures as usize).checked_rem(self.sources.len())?;

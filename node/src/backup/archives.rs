@@ -1,8 +1,10 @@
 //! The `archives` command, which the plugin runs in an archiver's pod, because only that has access to
-//! the store. The plugin knows which archives have a cluster.
+//! the store. The plugin knows which archives have a cluster here. One that is still written is left out,
+//! because its cluster may be in another Kubernetes.
 
 use clap::Args;
 use standby_archive::{Archive, Error, Result, Store, StoreOptions, clusters, rfc3339};
+use standby_core::lineage::Writer;
 use standby_diagnosis::archives::Summary;
 
 use super::block_on;
@@ -39,9 +41,19 @@ async fn list(parent: Store) -> Result<String> {
             Err(error) if error.is_unreadable() => continue,
             found => found?,
         };
-        let intact = found.intact.into_iter().map(|(id, _)| id);
-        for cluster_id in intact.chain(found.damaged.into_iter().map(|(id, _)| id)) {
-            let catalog = Archive::new(store.clone(), &cluster_id).catalog().await?;
+        let intact = found
+            .intact
+            .into_iter()
+            .map(|(id, record)| (id, Some(record)));
+        for (cluster_id, record) in
+            intact.chain(found.damaged.into_iter().map(|(id, _)| (id, None)))
+        {
+            let archive = Archive::new(store.clone(), &cluster_id);
+            let catalog = archive.catalog().await?;
+            let activity = archive.activity(record.as_ref(), &catalog).await?;
+            if activity.writer(unix_ms()) != Writer::Stopped {
+                continue;
+            }
             let ranges = catalog.ranges();
             summaries.push(Summary {
                 name: name.clone(),

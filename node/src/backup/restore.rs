@@ -8,7 +8,9 @@ use std::path::Path;
 
 use standby_archive::replay::machine_error;
 use standby_archive::{Catalog, Error, Result, Store, target};
-use standby_control::archive::{INVALID_SNAPSHOT, NO_ARCHIVE, RESTORED, VOLUME_ERROR};
+use standby_control::archive::{
+    ARCHIVE_IN_USE, INVALID_SNAPSHOT, NO_ARCHIVE, RESTORED, VOLUME_ERROR,
+};
 use standby_core::{ClusterId, Epoch, Index, Position};
 use standby_interface::{Interface, Jump, MachineError, Rebase, StateMachine};
 use standby_store::engine::FjallEngine;
@@ -16,9 +18,9 @@ use standby_store::volume::{Restore, Volume};
 
 pub use self::options::Options;
 use self::options::Revisions;
-use super::outcome::{Outcome, Reached};
+use super::outcome::{Outcome, Reached, describe_last_write};
 use super::state::{describe_mark, open_state, open_volume, volume_error};
-use super::{block_on, start_logging};
+use super::{block_on, snapshot, start_logging};
 use crate::config::InterfaceName;
 use crate::interfaces::{Etcd, EtcdOptions, Zeo};
 use crate::replication::unix_ms;
@@ -34,6 +36,16 @@ struct Filled {
     description: String,
     warnings: String,
     jump: Jump,
+    /// Of what was copied, or of an older state of the source.
+    fingerprint: String,
+    last_write_ms: Option<u64>,
+}
+
+/// How an attempt to fill a state has ended.
+enum Attempt<M> {
+    Filled(M, Box<Filled>),
+    /// The cluster with this ID still writes the archive.
+    InUse(String),
 }
 
 pub(crate) fn run(options: &Options) -> Result<Outcome> {
@@ -62,7 +74,7 @@ pub(crate) fn run(options: &Options) -> Result<Outcome> {
 async fn restore<I: Interface>(
     options: &Options,
     flags: &I::Options,
-    fill: impl AsyncFnOnce(&Volume) -> Result<(I::Machine, Filled)>,
+    fill: impl AsyncFnOnce(&Volume) -> Result<Attempt<I::Machine>>,
 ) -> Result<Outcome> {
     let started_ms = unix_ms();
     let checked = options.file_system.check(&options.data_dir);
@@ -80,10 +92,28 @@ async fn restore<I: Interface>(
     if options.if_present {
         let store = Store::open(&options.store)?;
         if !standby_archive::has_archive(&store).await? {
-            return leave_empty(&store, &mut volume);
+            leave_empty(&mut volume)?;
+            return Ok(Outcome {
+                reason: NO_ARCHIVE,
+                message: format!("{store} holds no archive, so nothing was restored"),
+                ..Outcome::default()
+            });
         }
     }
-    let (mut machine, filled) = fill(&volume).await?;
+    let (mut machine, filled) = match fill(&volume).await? {
+        Attempt::Filled(machine, filled) => (machine, *filled),
+        Attempt::InUse(id) => {
+            leave_empty(&mut volume)?;
+            return Ok(Outcome {
+                reason: ARCHIVE_IN_USE,
+                message: format!(
+                    "the cluster {id} still writes its archive, so nothing was restored"
+                ),
+                cluster_id: Some(id),
+                ..Outcome::default()
+            });
+        }
+    };
     let index = machine.applied().index;
     let mark = machine.mark();
     let rebase = Rebase {
@@ -96,16 +126,20 @@ async fn restore<I: Interface>(
     let finished = Restore::Finished {
         level: options.level(),
         source: filled.cluster_id.clone(),
+        mark: Some(machine.mark()),
+        fingerprint: Some(filled.fingerprint.clone()),
+        last_write_ms: filled.last_write_ms,
     };
     volume.store_restore(&finished).map_err(volume_error)?;
     let continues = describe_mark(I::NAME, machine.mark());
     let continues = (machine.mark() != mark).then(|| format!("; it continues from {continues}"));
     let restored = describe_mark(I::NAME, mark);
     let continues = continues.unwrap_or_default();
+    let last_write = describe_last_write(filled.last_write_ms);
     Ok(Outcome {
         reason: RESTORED,
         message: format!(
-            "restored {restored} from {}{continues}{}",
+            "restored {restored} from {}; {last_write}{continues}{}",
             filled.description, filled.warnings
         ),
         cluster_id: filled.cluster_id,
@@ -114,6 +148,9 @@ async fn restore<I: Interface>(
             mark,
             duration_ms: unix_ms().saturating_sub(started_ms),
         }),
+        source: Some(filled.fingerprint),
+        last_write_ms: filled.last_write_ms,
+        survey: None,
     })
 }
 
@@ -145,26 +182,36 @@ fn leave_untouched(options: &Options, volume: &Volume) -> Result<Outcome> {
         let message = format!("--data-dir {message}; restore into an empty directory");
         return Err(Error::new(VOLUME_ERROR, message));
     }
-    Ok(Outcome {
+    let outcome = Outcome {
         reason: RESTORED,
         message,
-        cluster_id: match volume.load_restore().map_err(volume_error)? {
-            Some(Restore::Finished { source, .. }) => source,
-            _ => None,
+        ..Outcome::default()
+    };
+    Ok(match volume.load_restore().map_err(volume_error)? {
+        Some(Restore::Finished {
+            source,
+            fingerprint,
+            last_write_ms,
+            ..
+        }) => Outcome {
+            message: format!(
+                "{} from a restore; {}",
+                outcome.message,
+                describe_last_write(last_write_ms)
+            ),
+            cluster_id: source,
+            source: fingerprint,
+            last_write_ms,
+            ..outcome
         },
-        reached: None,
+        _ => outcome,
     })
 }
 
 /// Removes what an earlier attempt has left, so that a node starts on the volume with an empty database.
-fn leave_empty(store: &Store, volume: &mut Volume) -> Result<Outcome> {
+fn leave_empty(volume: &mut Volume) -> Result<()> {
     FjallEngine::destroy(&volume.engine_dir()).map_err(volume_error)?;
-    volume.remove_restore().map_err(volume_error)?;
-    Ok(Outcome {
-        reason: NO_ARCHIVE,
-        message: format!("{store} holds no archive, so nothing was restored"),
-        ..Outcome::default()
-    })
+    volume.remove_restore().map_err(volume_error)
 }
 
 /// Discards what an earlier attempt has left.
@@ -178,13 +225,13 @@ async fn fill<I: Interface>(
     options: &Options,
     volume: &Volume,
     flags: &I::Options,
-) -> Result<(I::Machine, Filled)> {
+) -> Result<Attempt<I::Machine>> {
     let Some(path) = &options.etcd_snapshot else {
         return archived::fill::<I>(options, volume, flags).await;
     };
     let (interface, mut machine) = empty_state::<I>(volume, flags)?;
     let filled = import(options, path, &interface, &mut machine).await?;
-    Ok((machine, filled))
+    Ok(Attempt::Filled(machine, Box::new(filled)))
 }
 
 /// Fills a state from a running etcd.
@@ -192,7 +239,7 @@ async fn copy_running(
     options: &Options,
     volume: &Volume,
     flags: &EtcdOptions,
-) -> Result<(<Etcd as Interface>::Machine, Filled)> {
+) -> Result<Attempt<<Etcd as Interface>::Machine>> {
     let (etcd, mut machine) = empty_state::<Etcd>(volume, flags)?;
     let bootstrap = standby_mirror::Bootstrap {
         source: &options.source,
@@ -207,9 +254,11 @@ async fn copy_running(
         cluster_id: None,
         description: copied.description,
         warnings: copied.warnings,
+        fingerprint: copied.fingerprint,
+        last_write_ms: None,
         jump: target::jump(&Catalog::default(), JUMP_ORIGIN_MS, unix_ms()),
     };
-    Ok((machine, filled))
+    Ok(Attempt::Filled(machine, Box::new(filled)))
 }
 
 async fn import<I: Interface>(
@@ -218,6 +267,8 @@ async fn import<I: Interface>(
     interface: &I,
     machine: &mut I::Machine,
 ) -> Result<Filled> {
+    // This comes first, so that a snapshot that is replaced meanwhile counts as a newer one.
+    let fingerprint = snapshot::fingerprint(&options.store, path).await?;
     let download = options.data_dir.join(SNAPSHOT_FILE);
     let mut file = Path::new(path);
     if options.store.url.is_some() {
@@ -243,6 +294,8 @@ async fn import<I: Interface>(
         cluster_id: None,
         description: format!("the etcd snapshot {path}"),
         warnings: String::new(),
+        fingerprint,
+        last_write_ms: None,
         jump: target::jump(&Catalog::default(), JUMP_ORIGIN_MS, unix_ms()),
     })
 }

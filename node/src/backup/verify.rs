@@ -31,8 +31,8 @@ pub struct Options {
     #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
     interface: InterfaceName,
 
-    /// The cluster whose archive to verify. Default: the only one at --url that no cluster which was
-    /// restored from it has replaced.
+    /// The cluster whose archive to verify. Default: the only one at --url that no other cluster has
+    /// replaced.
     #[arg(long, value_name = "ID")]
     source_cluster_id: Option<String>,
 
@@ -161,5 +161,6 @@ async fn verify<I: Interface>(options: &Options, flags: &I::Options) -> Result<O
         message,
         cluster_id: Some(archive.cluster_id().to_owned()),
         reached: Some(reached),
+        ..Outcome::default()
     })
 }

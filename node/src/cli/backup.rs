@@ -1,4 +1,4 @@
-//! The commands `archive`, `restore`, `verify`, `backups`, `archives` and `mirror`.
+//! The commands `archive`, `restore`, `survey`, `verify`, `backups`, `archives` and `mirror`.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use clap::Subcommand;
 use standby_archive::Result;
 
 use crate::backup::outcome::Outcome;
-use crate::backup::{archiver, archives, list, mirror, restore, verify};
+use crate::backup::{archiver, archives, list, mirror, restore, survey, verify};
 
 /// A command that copies data to or from an archive or another etcd.
 #[derive(Debug, Subcommand)]
@@ -16,6 +16,9 @@ pub enum Command {
     Archive(archiver::Options),
     /// Fill an empty data directory from an archive, an etcd snapshot or a running etcd.
     Restore(restore::Options),
+    /// For the operator, report the archives at a URL, or what the source of a restore holds.
+    #[command(hide = true)]
+    Survey(survey::Options),
     /// Restore an archive's newest base backup, and compare it with a replay of the log before it.
     Verify(verify::Options),
     /// List the archives at a URL, with their base backups and restorable ranges.
@@ -34,6 +37,9 @@ impl Command {
             Self::Archive(options) => print(archiver::run(options)),
             Self::Restore(options) => {
                 report(restore::run(&options), options.termination_log.as_deref())
+            }
+            Self::Survey(options) => {
+                report(survey::run(&options), options.termination_log.as_deref())
             }
             Self::Verify(options) => {
                 report(verify::run(&options), options.termination_log.as_deref())
@@ -58,7 +64,7 @@ fn report(result: Result<Outcome>, termination_log: Option<&Path>) -> ExitCode {
         message: error.message,
         ..Outcome::default()
     });
-    let json = serde_json::to_string(&outcome).expect("plain structs serialize to JSON");
+    let json = outcome.into_json();
     if let Some(Err(error)) = termination_log.map(|path| std::fs::write(path, json)) {
         tracing::warn!(%error, "cannot write --termination-log");
     }

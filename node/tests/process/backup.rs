@@ -3,6 +3,7 @@
 mod bad_input;
 pub mod bucket;
 mod clocks;
+mod clones;
 mod drills;
 mod faults;
 mod identity;
@@ -11,6 +12,8 @@ mod repair;
 mod s3;
 mod short_log;
 mod standalone;
+mod successors;
+mod survey;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -33,6 +36,7 @@ use crate::workload::{Workload, Zeo};
 for_each_interface!(
     a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over,
     a_standalone_node_is_archived_by_its_volume,
+    a_restored_node_reports_its_writes_also_after_a_restart,
     archives_of_format_1_are_restored,
 );
 
@@ -65,6 +69,41 @@ async fn a_cluster_is_restored_to_the_end_or_to_a_time_and_fails_over<W: Workloa
     create_all(&mut client::<W>(&restored, 1).await, 20..22).await;
     catch_up(&restored, 2).await;
     assert_holds::<W>(&restored, 2, 22).await;
+}
+
+async fn a_restored_node_reports_its_writes_also_after_a_restart<W: Workload>() {
+    let bucket = Bucket::new();
+    let (cluster, archiver, mut writer) = archived::<W>(&bucket, 1, &[]).await;
+    create_all(&mut writer, 0..3).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    let source = cluster.fresh_report(0).await.expect("a report");
+    assert_eq!(source.written_since_restore, None);
+    drop((cluster, archiver));
+
+    let mut copy = bucket.restore::<W>(&["--revisions=keep"], 1).await;
+    let source_ms = source.last_write_unix_ms.expect("the source is written");
+    for is_written in [false, true] {
+        if is_written {
+            create_all(&mut client::<W>(&copy, 0).await, 3..4).await;
+        }
+        assert_holds::<W>(&copy, 0, if is_written { 4 } else { 3 }).await;
+        let is_known =
+            |report: &standby_control::v1::Report| report.written_since_restore == Some(is_written);
+        let before = copy.wait(0, "the answer", is_known).await.expect("given");
+        if is_written {
+            assert!(before.last_write_unix_ms > Some(source_ms), "{before:?}");
+        }
+
+        copy.kill(0).expect("the node is running");
+        copy.start_node(0).await.expect("restart");
+        let restarted = copy.fresh_report(0).await.expect("a report");
+        assert!(!restarted.serving);
+        assert_eq!(restarted.last_write_unix_ms, before.last_write_unix_ms);
+        assert_ne!(restarted.written_since_restore, Some(!is_written));
+        copy.promote(0, true).await.expect("promoted");
+        copy.go_alone(0).await.expect("recorded");
+        copy.wait(0, "the answer", is_known).await.expect("given");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -135,6 +174,10 @@ async fn zeo_is_restored_to_a_transaction_and_old_clients_drop_their_caches() {
     assert!(changed.is_none(), "the client must drop its whole cache");
     let fresh = new.new_oids(100).await.expect("allocated");
     assert!(fresh.iter().min() > given.iter().max());
+    let mut described = Command::new("grep");
+    described.args(["-rq", "Restored from a backup"]);
+    let described = described.arg(restored.node(0).data_dir()).status().await;
+    assert!(described.expect("run").success());
     assert_holds::<Zeo>(&restored, 0, 5).await;
 }
 

@@ -30,8 +30,13 @@ pub async fn has_archive(store: &Store) -> Result<bool> {
     for id in store.list_dir("").await?.dirs {
         let Listing { objects, dirs } = store.list_dir(&id).await?;
         let is_ours = |dir: &String| dir == names::RESTORES || names::parse_history(dir).is_some();
-        if objects.iter().any(|object| object.name == names::CLUSTER) || dirs.iter().any(is_ours) {
+        if objects.iter().any(|object| object.name == names::CLUSTER) {
             return Ok(true);
+        }
+        for dir in dirs.into_iter().filter(is_ours) {
+            if store.has_object(&format!("{id}/{dir}")).await? {
+                return Ok(true);
+            }
         }
     }
     Ok(false)
@@ -79,7 +84,11 @@ impl Archive {
     /// Lists the archive, and reads its manifests.
     pub async fn catalog(&self) -> Result<Catalog> {
         let mut catalog = Catalog::default();
-        let dirs = self.store.list_dir(&self.cluster_id).await?.dirs;
+        let Listing { objects, dirs } = self.store.list_dir(&self.cluster_id).await?;
+        let forks = objects
+            .iter()
+            .filter_map(|object| names::parse_fork(&object.name));
+        catalog.forks.extend(forks);
         for dir in dirs {
             let Some(epoch) = names::parse_history(&dir) else {
                 continue;
@@ -116,7 +125,7 @@ impl Archive {
     }
 
     /// The log is listed last, so that it reaches whatever the other objects refer to.
-    async fn history(&self, epoch: Epoch, stored_ms: &mut u64) -> Result<History> {
+    pub(super) async fn history(&self, epoch: Epoch, stored_ms: &mut u64) -> Result<History> {
         let mut history = History::default();
         match self.get_record(&self.name(epoch, names::TIP)).await {
             Err(error) if error.reason == ARCHIVE_DAMAGED => {

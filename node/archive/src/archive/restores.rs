@@ -4,15 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use standby_control::archive::STORE_UNREACHABLE;
+use standby_core::lineage::End;
 
 use super::{Archive, clusters};
 use crate::catalog::{Catalog, Range};
 use crate::error::{Error, Result};
 use crate::format::names;
-use crate::format::record::{Cluster, End};
+use crate::format::record::Cluster;
 use crate::limits::{PREDECESSORS_MAX, RECORD_RESTORE_MS};
-use crate::lineage::{self, Extent, Lineage};
+use crate::lineage::{Extent, Lineage};
 use crate::store::Store;
+use crate::target;
 
 /// Finds the archive to read. `source_id` names it, and `new_id` is the ID of the new cluster. The
 /// archive's record is returned if it can be read.
@@ -40,23 +42,10 @@ pub async fn find_source(
 }
 
 impl Archive {
-    /// The IDs of the archives next to this one that no chain of restores connects with it.
-    /// `restored_from` is this archive's source. It is passed in, because the archive's own record may
-    /// not exist yet.
-    pub async fn unrelated(&self, restored_from: Option<&str>) -> Result<Vec<String>> {
-        let clusters = clusters(&self.store, None).await?;
-        let own = [self.cluster_id.as_str()].into_iter().chain(restored_from);
-        Ok(lineage::unrelated(&clusters, own.collect()))
-    }
-
     /// The archive `id` next to this one, with its record and its catalog, if it can be read.
     async fn neighbor(&self, id: Option<String>) -> Result<Option<(Self, Cluster, Catalog)>> {
-        let Some(cluster_id) = id else {
+        let Some(archive) = id.map(|id| self.sibling(&id)) else {
             return Ok(None);
-        };
-        let archive = Self {
-            cluster_id,
-            ..self.clone()
         };
         match archive.cluster().await {
             Ok(Some(record)) => Ok(Some((archive.clone(), record, archive.catalog().await?))),
@@ -114,6 +103,28 @@ impl Archive {
         Ok(None)
     }
 
+    /// The predecessor that `mark` belongs to, if it [precedes](target::precedes) this archive.
+    pub async fn predecessor_with(
+        &self,
+        cluster: &Cluster,
+        catalog: &Catalog,
+        mark: u64,
+        is_revision: bool,
+    ) -> Result<Option<(Self, Cluster, Catalog)>> {
+        let mut found: Option<(Self, Cluster, Catalog)> = None;
+        for _ in 0..PREDECESSORS_MAX {
+            let (cluster, catalog) =
+                (found.as_ref()).map_or((cluster, catalog), |last| (&last.1, &last.2));
+            let source = cluster.restored_from.clone();
+            let source = source.filter(|_| target::precedes(catalog, mark, is_revision));
+            match self.neighbor(source).await? {
+                Some(earlier) => found = Some(earlier),
+                None => break,
+            }
+        }
+        Ok(found)
+    }
+
     pub(super) fn restore_name(&self, successor: &str) -> String {
         format!("{}/{}/{successor}", self.cluster_id, names::RESTORES)
     }
@@ -135,15 +146,22 @@ impl Archive {
             .map_err(timed_out)?
     }
 
+    /// Where this archive ended when `successor` was restored from it, if a record shows that.
+    pub(super) async fn restored_at(&self, successor: &str) -> Result<Option<End>> {
+        match self.get_record(&self.restore_name(successor)).await {
+            Err(error) if error.is_unreadable() => {
+                tracing::warn!(%error, "ignoring a damaged object");
+                Ok(None)
+            }
+            end => end,
+        }
+    }
+
     async fn extent(&self, successors: Vec<&str>) -> Result<Extent> {
         let mut restores = BTreeMap::new();
         for successor in successors {
-            match self.get_record(&self.restore_name(successor)).await {
-                Err(error) if error.is_unreadable() => {
-                    tracing::warn!(%error, "ignoring a damaged object");
-                }
-                end => restores.extend(end?.map(|end| (successor.to_owned(), end))),
-            }
+            let end = self.restored_at(successor).await?;
+            restores.extend(end.map(|end| (successor.to_owned(), end)));
         }
         let catalog = self.catalog().await?;
         Ok(Extent {

@@ -7,7 +7,7 @@ use standby_core::Index;
 use tempfile::TempDir;
 
 use super::*;
-use crate::catalog::tests::{base, log};
+use crate::catalog::tests::{base, log, tip};
 use crate::{Catalog, StoreOptions};
 
 const FIRST: Epoch = Epoch(0);
@@ -52,7 +52,9 @@ async fn put_base(archive: &Archive, index: u64) -> Base {
 
 async fn put_logs(archive: &Archive, indexes: std::ops::Range<u64>) {
     for index in indexes {
-        let sealed = archive.seal_log(FIRST, log(index, index), 2, vec![0]).await;
+        let sealed = archive
+            .seal_log(FIRST, log(index, index), 2, vec![0], None)
+            .await;
         archive.upload(&sealed.unwrap()).await.unwrap();
     }
 }
@@ -122,6 +124,7 @@ fn record(restored_from: Option<&str>) -> Cluster {
         interface: "etcd".into(),
         created_unix_ms: u64::MAX,
         restored_from: restored_from.map(str::to_owned),
+        ..Cluster::default()
     }
 }
 
@@ -155,7 +158,7 @@ async fn a_renewed_record_is_young_and_unchanged() {
     let path = bucket.path("c/cluster");
     let old = std::time::SystemTime::UNIX_EPOCH;
     fs::File::open(&path).unwrap().set_modified(old).unwrap();
-    archive.renew().await;
+    archive.renew(|record| record).await;
     assert!(path.metadata().unwrap().modified().unwrap() > old);
     assert_eq!(archive.cluster().await.unwrap(), Some(record(Some("b"))));
 }
@@ -279,8 +282,8 @@ async fn the_first_record_of_a_restore_counts_while_it_is_intact() {
     for (archive, restored_from) in [(&source, None), (&successor, Some("c".to_owned()))] {
         let cluster = Cluster {
             interface: "etcd".to_owned(),
-            created_unix_ms: 0,
             restored_from,
+            ..Cluster::default()
         };
         archive.create(&cluster).await.unwrap();
         put_base(archive, 1).await;
@@ -305,4 +308,82 @@ async fn the_first_record_of_a_restore_counts_while_it_is_intact() {
     assert!(chosen().await.contains("and c kept running"));
     fs::write(record, stored.replace(":1,", ":2,")).unwrap();
     assert!(chosen().await.contains("no record shows"));
+}
+
+#[tokio::test]
+async fn directories_without_an_object_are_no_archive() {
+    let bucket = Bucket::new();
+    let archive = bucket.open(&[]);
+    fs::create_dir_all(bucket.path(&archive.name(FIRST, names::LOGS))).unwrap();
+    fs::create_dir_all(bucket.path("c/restores")).unwrap();
+    assert!(!has_archive(archive.store()).await.unwrap());
+    put_logs(&archive, 1..2).await;
+    assert!(has_archive(archive.store()).await.unwrap());
+}
+
+#[tokio::test]
+async fn only_the_last_run_to_start_closes_an_archive_and_spares_a_removal_the_wait() {
+    let bucket = Bucket::new();
+    let archive = bucket.open(&[]);
+    archive.create(&record(None)).await.unwrap();
+    put_base(&archive, 1).await;
+    let end = archive.catalog().await.unwrap().end();
+    let first = archive.open_run().await.unwrap();
+    let second = archive.open_run().await.unwrap();
+    archive.close_run(first, end).await.unwrap();
+    archive.remove(0).await.unwrap_err();
+    archive.close_run(second, end).await.unwrap();
+    archive.mark_fork(FIRST).await.unwrap();
+    archive.remove(0).await.unwrap();
+    assert!(!bucket.path("c").exists());
+}
+
+#[tokio::test]
+async fn the_end_is_found_without_a_whole_listing() {
+    let bucket = Bucket::new();
+    let archive = bucket.open(&[]);
+    put_base(&archive, 8).await;
+    let mut known = archive.catalog().await.unwrap().end();
+    let mut assert_has_grown = async || {
+        let end = archive.catalog().await.unwrap().end();
+        assert!(end > known);
+        assert_eq!(archive.end_after(known).await.unwrap(), end);
+        known = end;
+        assert!(!archive.has_grown(known).await.unwrap());
+    };
+    put_logs(&archive, 9..12).await;
+    assert_has_grown().await;
+    for (history, sequence) in [(FIRST, 1), (FIRST, 2), (Epoch(7), 1)] {
+        archive
+            .put_tip(history, tip(11, sequence, 0))
+            .await
+            .unwrap();
+        assert_has_grown().await;
+    }
+}
+
+/// It has an origin, two linked log objects, a closing mark and the mark of a fork. Never rewrite it.
+#[tokio::test]
+async fn stored_origins_links_and_marks_keep_their_meaning() {
+    let url = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/archives/1-runs");
+    let options = StoreOptions {
+        url: Some(fs::canonicalize(url).unwrap().display().to_string()),
+        ..StoreOptions::default()
+    };
+    let archive = Archive::new(Store::open(&options).unwrap(), "standalone");
+    let record = archive.cluster().await.unwrap().unwrap();
+    let catalog = archive.catalog().await.unwrap();
+    let activity = archive.activity(Some(&record), &catalog).await.unwrap();
+    assert_eq!(
+        (activity.closed_at, activity.interval_ms),
+        (Some(catalog.end()), 50)
+    );
+    assert_eq!(record.origin.unwrap().bootstraps, ["key"]);
+    assert_eq!(catalog.forks, [FIRST].into());
+    let logs: Vec<_> = catalog.histories[&FIRST].logs.keys().copied().collect();
+    let stamp = archive.stamp_of(FIRST, logs[0]).await.unwrap();
+    let link = archive.read_log(FIRST, logs[1]).await.unwrap().link;
+    assert_eq!(link.unwrap().follows, Some(stamp));
+    let fingerprint = archive.fingerprint(FIRST, Index(5));
+    assert_eq!(fingerprint, "2dc04c6774d5fd5b11f76894");
 }

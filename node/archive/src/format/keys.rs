@@ -78,18 +78,28 @@ impl Keys {
     }
 }
 
-/// The key in `file`, and then what versions up to 0.9.0 took for it: the undecoded bytes of this
-/// file, or of one in which an editor saved the same key with a byte order mark.
+/// The key in `file`, the same lines with either line end, and then what versions up to 0.9.0 took
+/// for those: the undecoded bytes of this file, or of one that an editor saved with a byte order mark.
+///
+/// The line ends are not normalized for new objects, because 0.10.0 could then not read them.
 fn readings(file: &[u8]) -> Vec<Vec<u8>> {
     let key = value(file);
+    let mut texts = Vec::new();
+    if let Ok(text) = str::from_utf8(&key) {
+        let unix = text.replace("\r\n", "\n");
+        let windows = unix.replace('\n', "\r\n");
+        texts.push(text.to_owned());
+        texts.extend([unix, windows].into_iter().filter(|other| other != text));
+    }
     let mut saved = vec![file.to_vec()];
-    if let Ok(key) = str::from_utf8(&key) {
+    for key in texts {
         for line_end in ["\r\n", "\n", ""] {
             let text = format!("\u{feff}{key}{line_end}");
             saved.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
             saved.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
             saved.push(text.into_bytes());
         }
+        saved.push(key.into_bytes());
     }
     let undecoded = saved.iter().map(|file| file.trim_ascii().to_vec());
     std::iter::once(key).chain(undecoded).collect()

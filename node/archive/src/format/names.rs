@@ -4,10 +4,16 @@ use std::fmt;
 
 use standby_core::{Epoch, Index, Position};
 
+use crate::limits::ID_BYTES_MAX;
+
 /// The record that describes a cluster's archive.
 pub const CLUSTER: &str = "cluster";
 /// The directory of the records that restores leave, each named after the new cluster.
 pub const RESTORES: &str = "restores";
+/// The directory of the records that archivers leave when they start and when they stop.
+pub const RUNS: &str = "runs";
+/// The extension of the record that an archiver leaves when it stops cleanly.
+pub const CLOSED: &str = "closed";
 /// The directory of the records that say until when a history's log is complete.
 pub const TIPS: &str = "tips";
 /// The one such record that version 0.1 kept replacing.
@@ -32,6 +38,22 @@ pub fn history(epoch: Epoch) -> String {
 pub fn parse_history(name: &str) -> Option<Epoch> {
     let epoch = Epoch(name.strip_prefix("h-")?.parse().ok()?);
     (history(epoch) == name).then_some(epoch)
+}
+
+/// The record that says that two clusters have written the history `epoch`.
+pub fn fork(epoch: Epoch) -> String {
+    format!("forked-{}", history(epoch))
+}
+
+/// The inverse of [`fork`].
+pub fn parse_fork(name: &str) -> Option<Epoch> {
+    parse_history(name.strip_prefix("forked-")?)
+}
+
+/// Whether `id` is safe to paste into a shell, as messages suggest.
+pub fn is_cluster_id(id: &str) -> bool {
+    let is_valid = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+    (1..=ID_BYTES_MAX).contains(&id.len()) && id.chars().all(is_valid)
 }
 
 /// The name of a part in the directory of its base backup.
@@ -161,5 +183,30 @@ impl fmt::Display for TipId {
             "{:020}-{:010}-{:013}",
             self.index.0, self.sequence, self.unix_ms
         )
+    }
+}
+
+/// Identifies one run of an archiver. A later run sorts higher, whatever the clocks say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RunId {
+    /// One more than the highest that the archiver found.
+    pub sequence: u64,
+    /// Keeps two archivers apart that start at once.
+    pub random: u32,
+}
+
+impl RunId {
+    /// The inverse of `to_string`.
+    pub fn parse(name: &str) -> Option<Self> {
+        let [sequence, random] = numbers(name)?;
+        let random = random.try_into().ok()?;
+        let id = Self { sequence, random };
+        (id.to_string() == name).then_some(id)
+    }
+}
+
+impl fmt::Display for RunId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:010}-{:010}", self.sequence, self.random)
     }
 }

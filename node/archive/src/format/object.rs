@@ -1,5 +1,7 @@
 //! The envelope of log objects and of the parts of base backups: compression, encryption and a
 //! checksum. Objects are small, so each is checked whole before any of it is used.
+//!
+//! A trailer may follow the DEFLATE stream. Releases up to 0.10.0 stop reading at the stream's end.
 
 use aws_lc_rs::aead::{Aad, Nonce};
 use aws_lc_rs::rand::{SecureRandom as _, SystemRandom};
@@ -20,6 +22,9 @@ const FIXED_BYTES: usize = 22;
 const SALT_BYTES: usize = 32;
 const TAG_BYTES: usize = 16;
 const CHECKSUM_BYTES: usize = 32;
+/// The header of a DEFLATE block that is not compressed, and the most that such a block holds.
+const BLOCK_HEADER_BYTES: usize = 5;
+const BLOCK_BYTES_MAX: usize = 0xffff;
 
 /// Each key encrypts one object, so the nonce need not vary.
 pub(super) fn nonce() -> Nonce {
@@ -45,13 +50,37 @@ fn may_shrink(payload: &[u8]) -> bool {
     sample.is_none_or(|sample| deflate(sample, &mut Vec::with_capacity(sample.len())))
 }
 
+/// Appends `payload` as a DEFLATE stream without compression (RFC 1951, section 3.2.4).
+fn put_blocks(payload: &[u8], out: &mut Vec<u8>) {
+    for block in payload.chunks(BLOCK_BYTES_MAX).chain([&[][..]]) {
+        let size = u16::try_from(block.len()).expect("the chunks are that small");
+        out.put_u8(block.is_empty().into());
+        out.put_u16_le(size);
+        out.put_u16_le(!size);
+        out.put_slice(block);
+    }
+}
+
+/// Encodes the object `name` without a trailer.
+pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes> {
+    seal_with_trailer(name, level, payload, &[], keys)
+}
+
 /// Encodes the object `name`, whose payload may use format `level`.
 ///
 /// # Panics
 /// If the payload exceeds [`OBJECT_MAX_BYTES`], because no restore would read it.
-pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes> {
+pub fn seal_with_trailer(
+    name: &str,
+    level: u32,
+    payload: &[u8],
+    trailer: &[u8],
+    keys: &Keys,
+) -> Result<Bytes> {
     let id = keys.current().unwrap_or_default();
-    let overhead = FIXED_BYTES + id.len() + SALT_BYTES + TAG_BYTES + CHECKSUM_BYTES;
+    let envelope = FIXED_BYTES + id.len() + SALT_BYTES + TAG_BYTES + CHECKSUM_BYTES;
+    let blocks = payload.len().div_ceil(BLOCK_BYTES_MAX) + 1;
+    let overhead = envelope + blocks * BLOCK_HEADER_BYTES + trailer.len();
     assert!(payload.len() + overhead <= OBJECT_MAX_BYTES, "{name} fits");
     let mut out = Vec::with_capacity(payload.len() + overhead);
     out.put_slice(MAGIC);
@@ -70,9 +99,14 @@ pub fn seal(name: &str, level: u32, payload: &[u8], keys: &Keys) -> Result<Bytes
     let header_bytes = out.len();
     if !(may_shrink(payload) && deflate(payload, &mut out)) {
         out.truncate(header_bytes);
-        out[FIXED_BYTES - 2] = STORED;
-        out.put_slice(payload);
+        if trailer.is_empty() {
+            out[FIXED_BYTES - 2] = STORED;
+            out.put_slice(payload);
+        } else {
+            put_blocks(payload, &mut out);
+        }
     }
+    out.put_slice(trailer);
     if !id.is_empty() {
         let key = keys.derive(id, &salt).and_then(|mut keys| keys.next());
         let key = key.ok_or_else(failed)?;
@@ -93,7 +127,12 @@ pub fn key_id(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// Checks the object `name`, and returns its payload.
-pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
+pub fn open(name: &str, bytes: Bytes, keys: &Keys) -> Result<Bytes> {
+    Ok(open_with_trailer(name, bytes, keys)?.0)
+}
+
+/// Checks the object `name`, and returns its payload and its trailer, which may be empty.
+pub fn open_with_trailer(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<(Bytes, Vec<u8>)> {
     if bytes.len() < FIXED_BYTES + CHECKSUM_BYTES || !bytes.starts_with(MAGIC) {
         return Err(Error::damaged(name, "it is truncated or has no header"));
     }
@@ -119,10 +158,10 @@ pub fn open(name: &str, mut bytes: Bytes, keys: &Keys) -> Result<Bytes> {
         _ => decrypt(name, &bytes, id_bytes, keys)?,
     };
     let payload = match compression {
-        STORED => Some(body),
+        STORED => Some((body, Vec::new())),
         _ => inflate(&body, size),
     };
-    let payload = payload.filter(|payload| payload.len() == size);
+    let payload = payload.filter(|(payload, _)| payload.len() == size);
     payload.ok_or_else(|| Error::damaged(name, "its payload does not have the recorded size"))
 }
 
@@ -150,8 +189,10 @@ fn decrypt(name: &str, bytes: &[u8], id_bytes: usize, keys: &Keys) -> Result<Byt
 }
 
 /// Never allocates more than `size`, and that only within the limit.
-fn inflate(body: &[u8], size: usize) -> Option<Bytes> {
+fn inflate(body: &[u8], size: usize) -> Option<(Bytes, Vec<u8>)> {
     let mut out = (size <= OBJECT_MAX_BYTES).then(|| Vec::with_capacity(size + 1))?;
-    let status = Decompress::new(false).decompress_vec(body, &mut out, FlushDecompress::Finish);
-    matches!(status, Ok(Status::StreamEnd)).then(|| out.into())
+    let mut stream = Decompress::new(false);
+    let status = stream.decompress_vec(body, &mut out, FlushDecompress::Finish);
+    let trailer = body.get(usize::try_from(stream.total_in()).ok()?..)?;
+    matches!(status, Ok(Status::StreamEnd)).then(|| (out.into(), trailer.to_vec()))
 }

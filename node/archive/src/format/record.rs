@@ -1,10 +1,13 @@
 //! The small objects that describe an archive: a header line with a checksum, and a line of JSON.
 //! They hold no user data and are never encrypted, so listing an archive needs no key.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use standby_core::{Epoch, Index};
+use standby_core::Index;
+use standby_core::lineage::{End, Origin};
 
 use super::{VERSION, checksum};
 use crate::error::{Error, Result};
@@ -13,7 +16,7 @@ use crate::stamp::Stamp;
 const MAGIC: &str = "standby-archive";
 
 /// Describes a cluster's archive.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Cluster {
     /// The name of the client protocol.
@@ -22,19 +25,49 @@ pub struct Cluster {
     pub created_unix_ms: u64,
     /// The cluster from whose archive this one was restored.
     pub restored_from: Option<String>,
+    /// The archiver's interval. Releases up to 0.10.0 drop this field and the next.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interval_ms: Option<u64>,
+    /// What the cluster began with.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 }
 
-/// Where an archive ends. The value rises for as long as the archive's cluster runs, and does not depend
-/// on any clock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct End {
-    /// The newest history.
-    pub history: Epoch,
-    /// The highest index in that history.
-    pub index: Index,
-    /// The sequence number of the last tip at that index, which rises while the cluster is idle.
-    pub tip: u64,
+impl Cluster {
+    /// The archives whose place the cluster has taken, with where each ended then (B9). `restored_at`
+    /// is the record that its restore left in its source.
+    pub fn replaces(&self, restored_at: Option<End>) -> BTreeMap<String, End> {
+        let origin = self.origin.as_ref();
+        let mut replaces = origin.map_or_default(|origin| origin.replaces.clone());
+        if let Some((source, end)) = self.restored_from.clone().zip(restored_at) {
+            let known = replaces.entry(source).or_default();
+            *known = end.max(*known);
+        }
+        replaces
+    }
+}
+
+/// What a log object says about where it comes from (B3). It is the trailer of its envelope.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    /// The run of the archiver that wrote it.
+    pub writer: String,
+    /// The last clock entry before its entries, if the archiver knew it.
+    pub follows: Option<Stamp>,
+}
+
+impl Link {
+    const VERSION: u8 = 1;
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let json = serde_json::to_vec(self).expect("plain structs serialize to JSON");
+        [&[Self::VERSION], json.as_slice()].concat()
+    }
+
+    /// `None` if there is no trailer, or one of another version.
+    pub(crate) fn decode(trailer: &[u8]) -> Option<Self> {
+        serde_json::from_slice(trailer.strip_prefix(&[Self::VERSION])?).ok()
+    }
 }
 
 /// Completes a base backup.
@@ -79,7 +112,8 @@ pub struct Tip {
     pub unix_ms: u64,
 }
 
-/// Marks a base backup as verified or retired. Only its name and its time in the listing are used.
+/// Marks a base backup as verified or retired, a run as begun, or a history as forked.
+/// Only its name and its time in the listing are used.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Marker {
     /// What happened, for the administrator.

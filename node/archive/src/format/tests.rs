@@ -233,12 +233,13 @@ fn sealed_with_undecoded(file: &[u8], payload: &[u8]) -> Bytes {
     [&header, &body, sum.as_ref()].concat().into()
 }
 
+fn from_file(file: &[u8]) -> Keys {
+    let files = [("k", file), ("current", b"\xff\xfek\0\r\0\n\0")];
+    Keys::from_files(files.map(|(id, it)| (id.into(), it.into())).into()).unwrap()
+}
+
 #[test]
 fn a_key_is_the_same_in_any_encoding_and_opens_what_its_undecoded_file_encrypted() {
-    let from_file = |file: &[u8]| {
-        let files = [("k", file), ("current", b"\xff\xfek\0\r\0\n\0")];
-        Keys::from_files(files.map(|(id, it)| (id.into(), it.into())).into()).unwrap()
-    };
     let opens = |object: &Bytes, keys| object::open("a", object.clone(), keys) == Ok("1".into());
     let key = "x".repeat(32);
     let noted = from_file(key.as_bytes());
@@ -259,4 +260,28 @@ fn a_key_is_the_same_in_any_encoding_and_opens_what_its_undecoded_file_encrypted
     let binary = [0xff; 32];
     let old = sealed_with_undecoded(&binary, b"1");
     assert!(object::open("a", old, &from_file(&binary)).is_ok());
+}
+
+#[test]
+fn a_key_of_two_lines_is_the_same_with_either_line_end() {
+    let text = format!("{0}\n{0}\n", "x".repeat(32));
+    let files = [text.clone(), text.replace('\n', "\r\n")];
+    for written in &files {
+        let object = sealed(b"1", &from_file(written.as_bytes()));
+        for read in &files {
+            assert!(object::open("a", object.clone(), &from_file(read.as_bytes())).is_ok());
+        }
+    }
+}
+
+#[test]
+fn a_trailer_leaves_the_payload_as_it_is() {
+    let noise: Vec<u8> = (0..200_000).map(|_| rand::random()).collect();
+    for keys in [Keys::default(), from_file(&[b'x'; 32])] {
+        for payload in [&[][..], &[1], &vec![0; 200_000], &noise[..0xffff], &noise] {
+            let object = object::seal_with_trailer("a", 2, payload, b"trailer", &keys).unwrap();
+            let (opened, trailer) = object::open_with_trailer("a", object, &keys).unwrap();
+            assert!(opened == payload && trailer == b"trailer");
+        }
+    }
 }

@@ -12,8 +12,8 @@ fn lineage(archives: &[(&str, Option<&str>)]) -> Lineage {
     for &(id, from) in archives {
         let cluster = Cluster {
             interface: "etcd".into(),
-            created_unix_ms: 0,
             restored_from: from.map(str::to_owned),
+            ..Cluster::default()
         };
         clusters.intact.push((id.to_owned(), cluster));
         let successors = archives.iter().filter(|(_, from)| *from == Some(id));
@@ -67,7 +67,7 @@ fn the_source_is_the_named_archive_or_the_end_of_the_chain() {
     );
 
     let fork = lineage(&[CHAIN[0], CHAIN[1], ("c", Some("a"))]);
-    assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "manifest: b (");
+    assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "cluster-id: b (");
     assert_refused(chosen(&fork, None), ARCHIVE_AMBIGUOUS, "superseded one: a");
     let unrelated = lineage(&[CHAIN[0], ("c", None)]);
     assert_refused(chosen(&unrelated, None), ARCHIVE_AMBIGUOUS, "c (since 1970");
@@ -126,21 +126,17 @@ fn an_archive_without_its_record_counts_unless_it_is_superseded() {
 fn a_refusal_lists_the_newest_archives() {
     let many = ["1", "2", "3", "4", "5", "6", "7", "8"].map(|id| (id, None));
     let refusal = chosen(&lineage(&many), None);
-    assert_refused(refusal, ARCHIVE_AMBIGUOUS, "manifest: 2 older, 3 (");
+    assert_refused(refusal, ARCHIVE_AMBIGUOUS, "cluster-id: 2 older, 3 (");
 }
 
 #[test]
-fn archives_are_unrelated_unless_restores_connect_them() {
-    let archives = [
-        ("first", None),
-        ("second", Some("first")),
-        ("drill", Some("first")),
-        ("empty", None),
-        ("$(odd)", None),
-    ];
-    let clusters = lineage(&archives).clusters;
-    let others = |own: &[&str]| unrelated(&clusters, own.iter().copied().collect());
-    assert_eq!(others(&["first"]), ["empty"]);
-    assert_eq!(others(&["new", "second"]), ["empty"]);
-    assert_eq!(others(&["empty"]), ["first", "second", "drill"]);
+fn an_origin_supersedes_the_archives_that_it_replaces() {
+    let mut lineage = lineage(&[CHAIN[0], CHAIN[1], ("c", Some("a"))]);
+    lineage.clusters.intact[2].1.origin = Some(standby_core::lineage::Origin {
+        replaces: [("b".to_owned(), idle(1).end())].into(),
+        ..Default::default()
+    });
+    assert_eq!(chosen(&lineage, None).unwrap(), "c");
+    lineage.extents.get_mut("b").unwrap().end = idle(2).end();
+    assert_refused(chosen(&lineage, None), ARCHIVE_AMBIGUOUS, "cluster-id: b (");
 }

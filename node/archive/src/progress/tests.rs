@@ -250,3 +250,22 @@ fn a_base_without_a_stamp_vouches_only_for_the_first_connection() {
     progress.accepted();
     assert_eq!(progress.compared(cursor(0, 10), unknown, unknown), unknown);
 }
+
+#[test]
+fn b3_a_forked_history_takes_no_more_objects_but_a_new_one_does() {
+    let mut forked = catalog(&[10], &[(11, 20)]);
+    forked.forks.insert(Epoch(0));
+    let mut progress = listed(forked);
+    let tip = Tip {
+        index: Index(20),
+        unix_ms: 1,
+    };
+    progress.caught_up(Epoch(0), tip);
+    assert_eq!((progress.cursor(), progress.next_tip()), (None, None));
+    assert_eq!(begin(&mut progress, 0, 25).err(), progress.fork());
+    begin(&mut progress, 7, 15).unwrap();
+    assert_eq!(
+        (progress.cursor(), progress.fork()),
+        (Some(cursor(7, 15)), None)
+    );
+}

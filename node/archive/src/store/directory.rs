@@ -22,9 +22,21 @@ pub(super) enum Found {
 
 /// The entries up to `depth` levels below `dir`, which need not exist.
 pub(super) fn list(dir: PathBuf, depth: usize) -> impl Stream<Item = object_store::Result<Found>> {
+    list_after(dir, depth, String::new())
+}
+
+/// Like [`list`], but without reading the metadata of names that do not sort above `after`.
+pub(super) fn list_after(
+    dir: PathBuf,
+    depth: usize,
+    after: String,
+) -> impl Stream<Item = object_store::Result<Found>> {
     let walk = WalkDir::new(&dir).min_depth(1).max_depth(depth);
     let entries = (walk.follow_links(true).into_iter())
-        .filter_entry(|entry| entry.file_name().to_str().is_some_and(is_listed))
+        .filter_entry(move |entry| {
+            let name = entry.file_name().to_str();
+            name.is_some_and(|name| is_listed(name) && name > after.as_str())
+        })
         .filter_map(
             move |entry| match entry.and_then(|entry| inspect(&dir, &entry)) {
                 Err(error) if leads_nowhere(&error) => None,

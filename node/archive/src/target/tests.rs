@@ -103,3 +103,18 @@ fn an_older_base_replaces_a_damaged_one_only_if_the_log_connects_them() {
     }
     assert_eq!(verification(&connected), Err(Error::missing("part")));
 }
+
+#[test]
+fn a_revision_belongs_to_a_predecessor_only_if_the_cluster_jumped_over_it() {
+    let jumped = catalog(&[JUMP_ENTRIES + 100], &[]);
+    assert!(precedes(&jumped, 100, true));
+    assert!(
+        !precedes(&jumped, JUMP_ENTRIES + 99, true),
+        "it may have expired"
+    );
+    let kept = catalog(&[100], &[]);
+    assert!(!precedes(&kept, 70, true));
+    assert!(precedes(&kept, 70, false) && !precedes(&kept, 100, false));
+    let promoted = catalog(&[], &[]).with(7, &[JUMP_ENTRIES + 100], &[]);
+    assert!(!precedes(&promoted, 70, true));
+}

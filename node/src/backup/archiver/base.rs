@@ -8,8 +8,8 @@ use std::time::Duration;
 use standby_archive::format::payload;
 use standby_archive::format::record::Manifest;
 use standby_archive::limits::OBJECT_BYTES;
-use standby_archive::{Archive, Base, Cause, Cluster, Error, Result, rfc3339};
-use standby_control::archive::{SOURCE_UNREACHABLE, STORE_UNREACHABLE};
+use standby_archive::{Archive, Base, Cause, Error, Result, rfc3339};
+use standby_control::archive::{ARCHIVE_CONFLICT, SOURCE_UNREACHABLE, STORE_UNREACHABLE};
 use standby_core::Backoff;
 use standby_core::feed::{Reply, Request, Source};
 use tokio::time::Instant;
@@ -17,7 +17,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::source::{source_error, unexpected};
 use super::{Archiver, NAME, State, Task};
-use crate::config::InterfaceName;
 use crate::feed::Client;
 use crate::feed::wire::Packet;
 use crate::limits::{
@@ -84,6 +83,10 @@ impl Archiver {
             };
             tracing::info!(%error, ?cause, "a base backup failed");
             let is_source = error.reason == SOURCE_UNREACHABLE;
+            // The next source may have the history that this one lacks.
+            if error.reason == ARCHIVE_CONFLICT {
+                let _ = sources.next_delay();
+            }
             if !is_source || sources.failures() as usize >= self.state.borrow().sources.len() {
                 self.set_failure(Task::Base, Some(error));
             }
@@ -93,15 +96,6 @@ impl Archiver {
                 &mut uploads
             })
             .await;
-        }
-    }
-
-    /// The record of a new archive.
-    pub(super) fn description(&self, interface: InterfaceName) -> Cluster {
-        Cluster {
-            interface: interface.to_string(),
-            created_unix_ms: self.clock.now().unix_ms,
-            restored_from: self.options.restored_from.clone(),
         }
     }
 
@@ -127,7 +121,6 @@ impl Archiver {
         archive
             .create(&self.description(self.interface(source).await?))
             .await?;
-        archive.renew().await;
         let before = match head.filter(|head| head.history == info.history) {
             Some(head) => Some((head, self.compare(&archive, source, head).await?)),
             None => None,
@@ -135,6 +128,8 @@ impl Archiver {
         let attempt = uuid::Uuid::new_v4().as_fields().0;
         let base =
             self.update(|state| state.progress.begin_base(info, before, attempt, manifest))?;
+        self.update(|state| state.is_own = Some(true));
+        archive.renew(|record| self.amend(record)).await;
         if base.unix_ms() != info.unix_ms {
             let theirs = rfc3339(info.unix_ms);
             let own = rfc3339(base.unix_ms());
@@ -152,7 +147,9 @@ impl Archiver {
             payload: Vec::new(),
             uploads: VecDeque::new(),
         };
-        let result = match parts.upload_all(client, source).await {
+        let uploaded = parts.upload_all(client, source).await;
+        let fork = self.state.borrow().progress.fork();
+        let result = match fork.map_or(uploaded, Err) {
             Ok(base) => archive.complete(&base).await.map(|()| base),
             Err(error) => {
                 parts.end_uploads().await;

@@ -6,7 +6,6 @@ use standby_archive::{Base, Range};
 use standby_control::archive::SOURCE_UNREACHABLE;
 use standby_control::session::NodeSession;
 use standby_control::v1;
-use standby_core::compat;
 use standby_core::feed::{Source, SourceKind};
 use standby_interface::LEVEL_MAX;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -54,6 +53,7 @@ impl Archiver {
             kind: SourceKind::Remote,
         });
         self.update(|state| {
+            state.is_configured = true;
             (state.sources, state.base_after_ms) = (sources.collect(), config.base_after_unix_ms);
         });
         ""
@@ -65,7 +65,6 @@ impl Archiver {
             cluster_id: self.cluster_id().0,
             run: self.run.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
-            features: compat::FEATURES.map(str::to_owned).into(),
             level_max: LEVEL_MAX,
             refused: refused.to_owned(),
             archive: Some(report(&self.state.borrow(), self.clock.now().unix_ms)),
@@ -84,7 +83,9 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
     let progress = &state.progress;
     let catalog = state.progress.catalog();
     // A failure of the source may be the consequence of another.
+    let fork = progress.fork();
     let failures = state.failures.iter().flatten().chain(progress.unrepaired());
+    let failures = fork.iter().chain(failures);
     let failure = failures.min_by_key(|error| error.reason == SOURCE_UNREACHABLE);
     let predecessors = state.predecessors.iter().flat_map(|(id, ranges)| {
         ranges.iter().rev().map(|earlier| v1::RestorableRange {
@@ -93,7 +94,7 @@ fn report(state: &State, now_ms: u64) -> v1::ArchiveReport {
         })
     });
     v1::ArchiveReport {
-        listed: progress.is_listed(),
+        listed: progress.is_listed() && !state.awaits_origin(),
         archived_index: progress
             .ranges()
             .last()

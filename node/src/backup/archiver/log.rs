@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use standby_archive::{Archive, Batch, Break, Cursor, Likeness, Result};
+use standby_archive::{Archive, Batch, Break, Cursor, Likeness, Link, Result, Stamp};
 use standby_core::feed::limits::DETACHED_AFTER;
 use standby_core::feed::{Failure, FailureKind, Reply, Source, SourceState};
 use standby_core::{Backoff, Micros};
@@ -13,9 +13,7 @@ use super::source::{source_error, unexpected};
 use super::{Archiver, State, Task};
 use crate::feed::Client;
 use crate::feed::wire::Packet;
-use crate::limits::{
-    ARCHIVE_IDLE_INTERVALS, ARCHIVE_LAST_HEARTBEAT_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS,
-};
+use crate::limits::{ARCHIVE_LAST_HEARTBEAT_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS};
 
 /// One connection's log.
 struct Stream<'a> {
@@ -70,14 +68,14 @@ impl Archiver {
         let resumed = self
             .shutdown
             .run_until_cancelled(self.resume(archive, &source, cursor));
-        let Some(client) = resumed.await.transpose()?.flatten() else {
+        let Some((client, stamp)) = resumed.await.transpose()?.flatten() else {
             return Ok(());
         };
         let mut stream = Stream {
             archiver: self,
             client,
             source,
-            batch: Batch::new(cursor),
+            batch: Batch::following(cursor, stamp),
             accepted_at: None,
             upload_due: Instant::now(),
             tip_due: Instant::now(),
@@ -90,23 +88,25 @@ impl Archiver {
         result
     }
 
-    /// Subscribes at `cursor` if the source's log is the archived one (B3). `None` after a gap.
+    /// Subscribes at `cursor` if the source's log is the archived one (B3), and returns the stamp
+    /// there too. `None` after a gap.
     async fn resume(
         &self,
         archive: &Archive,
         source: &Source,
         cursor: Cursor,
-    ) -> Result<Option<Client>> {
+    ) -> Result<Option<(Client, Option<Stamp>)>> {
         let request = self.subscribe(cursor.position, false);
         let client = self.connect(archive, source, &request).await?;
         let here = self.compare(archive, source, cursor).await?;
+        let stamp = self.archived_stamp(archive, cursor).await?;
         let head = self.state.borrow().progress.head();
         let head = match head.filter(|head| head.history == cursor.history && *head != cursor) {
             Some(head) => self.compare(archive, source, head).await?,
             None => here,
         };
         match self.update(|state| state.progress.compared(cursor, here, head)) {
-            Likeness::Same => Ok(Some(client)),
+            Likeness::Same => Ok(Some((client, stamp))),
             Likeness::Different => {
                 let detail = "its log has other entries than the archive";
                 Err(source_error(
@@ -257,6 +257,7 @@ impl Stream<'_> {
         self.archiver.set_failure(Task::Log, None);
         self.archiver.update(|state| {
             state.progress.accepted();
+            state.is_own = Some(true);
             state.source = Some(source.clone());
         });
     }
@@ -267,12 +268,17 @@ impl Stream<'_> {
             self.batch
                 .heartbeat(source.commit, echo.since(age).as_millis(), now_ms);
         }
+        let last = Cursor {
+            position: self.batch.last(),
+            ..self.batch.start()
+        };
         let follows_base = self.archiver.update(|state| {
+            state.received = Some((last, self.batch.until_ms()));
             state.lag_bytes = source.lag_bytes;
             std::mem::take(&mut state.is_tip_due)
         });
         if self.record_tip() && (follows_base || self.tip_due <= Instant::now()) {
-            self.tip_due = self.after_intervals(ARCHIVE_IDLE_INTERVALS);
+            self.tip_due = Instant::now() + self.archiver.options.idle_period();
             self.archiver.upload_tip().await;
         }
         // A source that is cut off from the primary gets no new entries, and another one may.
@@ -286,28 +292,29 @@ impl Stream<'_> {
         Ok(())
     }
 
-    fn after_intervals(&self, count: u32) -> Instant {
-        Instant::now() + Duration::from_millis(self.archiver.options.interval) * count
-    }
-
     /// Uploads the batch, however long that takes.
     async fn upload(&mut self) {
         let archiver = self.archiver;
         let start = self.batch.start();
+        let link = Link {
+            writer: archiver.run.clone(),
+            follows: self.batch.follows(),
+        };
         let Some((id, payload)) = self.batch.take() else {
             return;
         };
-        self.upload_due = self.after_intervals(1);
+        archiver.update(|state| state.vet(start.history, id));
+        self.upload_due = Instant::now() + Duration::from_millis(archiver.options.interval);
         self.tip_due = self.upload_due;
         let archive = archiver.archive().await;
-        let sealed = archive.seal_log(start.history, id, self.client.level(), payload);
+        let sealed = archive.seal_log(start.history, id, self.client.level(), payload, Some(&link));
         let sealed = match sealed.await {
             Ok(sealed) => sealed,
             // The cursor has not moved, so the entries are fetched again.
             Err(error) => return archiver.set_failure(Task::Log, Some(error)),
         };
         let mut retries = backoff();
-        loop {
+        while !archiver.state.borrow().progress.is_forked(start.history) {
             let uploaded = archiver.archive().await.upload(&sealed).await;
             archiver.set_failure(Task::Log, uploaded.as_ref().err().cloned());
             if let Ok(bytes) = uploaded {

@@ -2,15 +2,20 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
+use standby_archive::limits::IDLE_INTERVALS;
+use standby_archive::retention::Policy;
 use standby_archive::{Error, Result, StoreOptions};
 use standby_control::CONTROL_PORT;
+use standby_control::archive::ORIGIN_VARIABLE;
 use standby_core::feed::{Source, SourceKind};
+use standby_core::lineage::Origin;
 use standby_interface::units::parse_duration_ms;
 
 use crate::config::InterfaceName;
-use crate::limits::{ARCHIVE_BASE_EVERY_MS, ARCHIVE_INTERVAL_MS};
+use crate::limits::{ARCHIVE_BASE_EVERY_MS, ARCHIVE_INTERVAL_MS, ARCHIVE_LIST_EVERY_MS};
 use crate::logging::Logging;
 
 /// The flags of `archive`.
@@ -41,20 +46,25 @@ pub struct Options {
 
     /// Any time this far back stays restorable. At least two base backups are kept.
     #[arg(long, value_name = "DURATION", default_value = "168h", value_parser = parse_duration_ms)]
-    pub(super) retention: u64,
+    retention: u64,
 
     /// Also keep the last verified base backup and everything after it.
     #[arg(long)]
-    pub(super) keep_verified: bool,
+    keep_verified: bool,
 
     /// Expired objects are deleted only after this long, so that a running restore finds them.
     #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration_ms)]
-    pub(super) deletion_delay: u64,
+    deletion_delay: u64,
 
     /// The cluster from whose archive this one was restored. A later restore from the same --url
     /// then needs no cluster ID, unless that cluster kept running.
     #[arg(long, value_name = "ID")]
     pub(super) restored_from: Option<String>,
+
+    /// What the cluster began with, as the operator describes it. The archive stores it. Default: what
+    /// the archive has.
+    #[arg(long, env = ORIGIN_VARIABLE, value_name = "JSON", value_parser = origin)]
+    pub(super) origin: Option<Origin>,
 
     /// Listen address for the operator. Default: 0.0.0.0:2381 with --tls-dir.
     #[arg(long, value_name = "ADDRESS:PORT")]
@@ -82,6 +92,10 @@ fn cluster_id(text: &str) -> Result<String, &'static str> {
         .ok_or("must consist of letters, digits, - and _")
 }
 
+fn origin(text: &str) -> Result<Origin, String> {
+    serde_json::from_str(text).map_err(|error| format!("must be the JSON of an origin: {error}"))
+}
+
 fn interval(text: &str) -> Result<u64, String> {
     let given = Some(parse_duration_ms(text)?).filter(|ms| ARCHIVE_INTERVAL_MS.contains(ms));
     let (min, max) = ARCHIVE_INTERVAL_MS.into_inner();
@@ -101,6 +115,24 @@ impl Options {
             return Ok(());
         };
         Err(Error::configuration(refusal))
+    }
+
+    /// The time between two tips of an idle archive.
+    pub(super) fn idle_period(&self) -> Duration {
+        Duration::from_millis(self.interval) * IDLE_INTERVALS
+    }
+
+    /// The longest time between two cleanups.
+    pub(super) fn cleanup_period(&self) -> Duration {
+        Duration::from_millis(ARCHIVE_LIST_EVERY_MS.min(self.deletion_delay))
+    }
+
+    pub(super) fn policy(&self) -> Policy {
+        Policy {
+            window_ms: self.retention,
+            delay_ms: self.deletion_delay,
+            keep_verified: self.keep_verified,
+        }
     }
 
     pub(super) fn control_address(&self) -> Option<SocketAddr> {

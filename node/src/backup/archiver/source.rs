@@ -106,14 +106,12 @@ impl Archiver {
         }
     }
 
-    /// Compares the source's log with the archived one that ends at `end` (B3). Call it after
-    /// opening the connection that it vouches for, which a restart of the source would close.
-    pub(super) async fn compare(
+    /// The stamp of the archived log that ends at `end`.
+    pub(super) async fn archived_stamp(
         &self,
         archive: &Archive,
-        source: &Source,
         end: Cursor,
-    ) -> Result<Likeness> {
+    ) -> Result<Option<Stamp>> {
         let (known, trail) = {
             let state = self.state.borrow();
             (state.stamp, state.progress.trail(end))
@@ -123,8 +121,37 @@ impl Archiver {
             None => archive.stamp(end, trail).await?,
         };
         self.update(|state| state.stamp = stamp.map(|stamp| (end, stamp)));
-        let interface = self.interface(source).await?;
+        Ok(stamp)
+    }
+
+    /// Compares the source's log with the archived one that ends at `end` (B3). Call it after
+    /// opening the connection that it vouches for, which a restart of the source would close.
+    pub(super) async fn compare(
+        &self,
+        archive: &Archive,
+        source: &Source,
+        end: Cursor,
+    ) -> Result<Likeness> {
+        let stamp = self.archived_stamp(archive, end).await?;
         let end = end.position;
+        let likeness = self.compare_stamp(source, stamp, end).await?;
+        if matches!(likeness, None | Some(Likeness::Different)) {
+            self.update(|state| state.is_own = Some(false));
+        }
+        likeness.ok_or_else(|| {
+            let detail = format!("it lags or was rolled back, because the archive ends at {end}");
+            source_error(source, &Failure::new(FailureKind::Behind, detail))
+        })
+    }
+
+    /// Compares the source's log with one that has `stamp` at `end`. `None` if the source's is shorter.
+    pub(super) async fn compare_stamp(
+        &self,
+        source: &Source,
+        stamp: Option<Stamp>,
+        end: Position,
+    ) -> Result<Option<Likeness>> {
+        let interface = self.interface(source).await?;
         // Without a stamp, the positions can still show a difference.
         let request = self.subscribe(stamp.map_or(end, |stamp| stamp.after), stamp.is_none());
         let compared = async {
@@ -140,13 +167,11 @@ impl Archiver {
         let compared =
             tokio::time::timeout(Duration::from_millis(ARCHIVE_COMPARE_MS), compared).await;
         match compared.unwrap_or_else(|_| Err(Failure::unreachable("reading its log timed out"))) {
-            Err(failure) if failure.kind == FailureKind::Diverged => Ok(Likeness::Different),
-            Err(failure) if failure.kind == FailureKind::Behind => {
-                let detail =
-                    format!("it lags or was rolled back, because the archive ends at {end}");
-                Err(source_error(source, &Failure::new(failure.kind, detail)))
-            }
-            compared => compared.map_err(|failure| source_error(source, &failure)),
+            Err(failure) if failure.kind == FailureKind::Diverged => Ok(Some(Likeness::Different)),
+            Err(failure) if failure.kind == FailureKind::Behind => Ok(None),
+            compared => compared
+                .map(Some)
+                .map_err(|failure| source_error(source, &failure)),
         }
     }
 

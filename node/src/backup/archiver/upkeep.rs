@@ -3,23 +3,19 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use standby_archive::retention::{self, Policy, Step};
+use standby_archive::retention::{self, Step};
 use standby_archive::{Archive, Audit, Progress, Result, Store};
 use standby_core::Backoff;
 use tokio::time::{Instant, timeout};
 
 use super::{Archiver, Task};
-use crate::limits::{
-    ARCHIVE_IDLE_INTERVALS, ARCHIVE_LIST_EVERY_MS, ARCHIVE_PREDECESSORS_MS, ARCHIVE_RETRY_MAX_MS,
-    ARCHIVE_RETRY_MIN_MS, ARCHIVE_UNRELATED_MS,
-};
+use crate::limits::{ARCHIVE_PREDECESSORS_MS, ARCHIVE_RETRY_MAX_MS, ARCHIVE_RETRY_MIN_MS};
 use crate::permissions::restrict_directory;
 
 impl Archiver {
     pub(super) async fn keep_up(&self) -> Infallible {
-        let options = &self.options;
-        let pause = Duration::from_millis(options.interval) * ARCHIVE_IDLE_INTERVALS;
-        let list_every = Duration::from_millis(ARCHIVE_LIST_EVERY_MS.min(options.deletion_delay));
+        let pause = self.options.idle_period();
+        let list_every = self.options.cleanup_period();
         let mut retries = Backoff::from_millis(ARCHIVE_RETRY_MIN_MS, ARCHIVE_RETRY_MAX_MS);
         let mut listed_at: Option<Instant> = None;
         let mut audit = Audit::default();
@@ -40,7 +36,6 @@ impl Archiver {
         let archive = self.reopen().await?;
         if listed_at.is_none() || audit.is_outdated(&archive) {
             *listed_at = None;
-            self.find_unrelated(&archive).await;
             self.list(&archive, audit).await?;
             self.find_predecessors(&archive).await;
             self.clean(&archive, audit).await?;
@@ -76,21 +71,8 @@ impl Archiver {
         Ok(archive)
     }
 
-    /// Looks for the archives of earlier clusters at the same URL. A failure is only logged, because
-    /// another archive must not stop this one. Standalone nodes skip this, since they may share a URL.
-    async fn find_unrelated(&self, archive: &Archive) {
-        if self.options.cluster_id.is_none() {
-            return;
-        }
-        let found = archive.unrelated(self.options.restored_from.as_deref());
-        match timeout(Duration::from_millis(ARCHIVE_UNRELATED_MS), found).await {
-            Ok(Ok(ids)) => self.update(|state| state.unrelated = ids),
-            Ok(Err(error)) => tracing::debug!(%error, "cannot look for other archives"),
-            Err(_) => tracing::debug!("looking for other archives timed out"),
-        }
-    }
-
-    /// Lists the archives that this cluster descends from. A failure is only logged, as above.
+    /// Lists the archives that this cluster descends from. A failure is only logged, because another
+    /// archive must not stop this one.
     async fn find_predecessors(&self, archive: &Archive) {
         let found = archive.predecessors(self.options.restored_from.clone());
         match timeout(Duration::from_millis(ARCHIVE_PREDECESSORS_MS), found).await {
@@ -123,13 +105,12 @@ impl Archiver {
     }
 
     async fn clean(&self, archive: &Archive, audit: &mut Audit) -> Result<()> {
-        let policy = Policy {
-            window_ms: self.options.retention,
-            delay_ms: self.options.deletion_delay,
-            keep_verified: self.options.keep_verified,
-        };
+        let policy = self.options.policy();
         let steps = {
             let state = self.state.borrow();
+            if state.has_conflict() {
+                return Ok(());
+            }
             let running = state.progress.running().map(|base| base.id);
             retention::plan(state.progress.catalog(), policy, running, self.clock.now())
         };

@@ -3,13 +3,15 @@
 use standby_archive::limits::LISTED_MAX;
 use standby_archive::replay::{locate, replay_log, restore_base};
 use standby_archive::target::{self, Choice, Plan, Target};
-use standby_archive::{Archive, Catalog, Error, Result, Store, rfc3339};
-use standby_control::archive::TARGET_AMBIGUOUS;
+use standby_archive::{Activity, Archive, Catalog, Cluster, Cursor, Error, Result, Store, rfc3339};
+use standby_control::archive::{STORE_UNREACHABLE, TARGET_AMBIGUOUS, TARGET_OUT_OF_RANGE};
+use standby_core::lineage::Writer;
 use standby_core::{Epoch, Index};
 use standby_interface::{Interface, StateMachine as _};
 use standby_store::volume::Volume;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{Filled, JUMP_ORIGIN_MS, Options, empty_state};
+use super::{Attempt, Filled, JUMP_ORIGIN_MS, Options, empty_state};
 use crate::backup::state::describe_mark;
 use crate::backup::{open_source, standalone_archive_id, warnings};
 use crate::replication::unix_ms;
@@ -22,28 +24,87 @@ struct Restorer<'a, I: Interface> {
     flags: &'a I::Options,
 }
 
-pub(super) async fn fill<I: Interface>(
-    options: &Options,
-    volume: &Volume,
-    flags: &I::Options,
-) -> Result<(I::Machine, Filled)> {
+/// Finds the archive that holds the target, which may be a predecessor of the chosen one.
+async fn find<I: Interface>(options: &Options) -> Result<(Archive, Option<Cluster>, Catalog)> {
     let source_id = options.source_cluster_id.as_deref();
     let new_id = options.cluster_id.as_deref();
     let store = Store::open(&options.store)?;
     let strict = options.requires_encryption();
-    let (mut archive, mut cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
-    let mut catalog = archive.catalog().await?;
+    let (archive, cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
+    let catalog = archive.catalog().await?;
     // A history and a base backup belong to one archive.
-    if let (Some(time_ms), Some(own), None, None) =
-        (options.time, &cluster, options.history, options.base)
-        && let Some(earlier) = archive.predecessor_at(own, &catalog, time_ms).await?
-    {
-        (archive, cluster, catalog) = (earlier.0, Some(earlier.1), earlier.2);
+    let is_free = options.history.is_none() && options.base.is_none();
+    let earlier = match (
+        cluster.as_ref().filter(|_| is_free),
+        options.time,
+        options.mark(),
+    ) {
+        (Some(own), Some(time_ms), _) => archive.predecessor_at(own, &catalog, time_ms).await?,
+        (Some(own), _, Some(mark)) => {
+            let is_revision = options.revision.is_some();
+            archive
+                .predecessor_with(own, &catalog, mark, is_revision)
+                .await?
+        }
+        _ => None,
+    };
+    Ok(match earlier {
+        Some((archive, cluster, catalog)) => (archive, Some(cluster), catalog),
+        None => (archive, cluster, catalog),
+    })
+}
+
+/// Runs `download` while the archive is watched. `None` if the archive has grown since `activity`.
+async fn unless_grown<T>(
+    archive: &Archive,
+    activity: Activity,
+    download: impl Future<Output = Result<T>>,
+) -> Result<Option<T>> {
+    let watched = archive.clone();
+    // The download blocks this thread.
+    let watch = tokio::spawn(async move { watched.watch(activity, unix_ms()).await });
+    let watch = AbortOnDropHandle::new(watch);
+    let stopped = async {
+        let joined = watch
+            .await
+            .map_err(|error| Error::new(STORE_UNREACHABLE, error));
+        match joined.flatten() {
+            Ok(Writer::Stopped) => Ok(()),
+            writer => Err(writer.err()),
+        }
+    };
+    match tokio::try_join!(async { download.await.map_err(Some) }, stopped) {
+        // An archiver may have started since the watch ended.
+        Ok((done, ())) => Ok((!archive.has_grown(activity.end).await?).then_some(done)),
+        Err(error) => error.map_or(Ok(None), Err),
     }
-    let created_ms = cluster.map_or(JUMP_ORIGIN_MS, |cluster| cluster.created_unix_ms);
+}
+
+/// Names the source's archive in the error for a revision that both archives may have.
+fn suggest_source(error: Error, options: &Options, cluster: Option<&Cluster>) -> Error {
+    match cluster.and_then(|cluster| cluster.restored_from.as_ref()) {
+        Some(id) if error.reason == TARGET_OUT_OF_RANGE && options.revision.is_some() => {
+            let hint = format!("for a revision of the cluster's source, name its archive, {id}");
+            Error::new(error.reason, format!("{error}; {hint}"))
+        }
+        _ => error,
+    }
+}
+
+pub(super) async fn fill<I: Interface>(
+    options: &Options,
+    volume: &Volume,
+    flags: &I::Options,
+) -> Result<Attempt<I::Machine>> {
+    let (archive, cluster, catalog) = find::<I>(options).await?;
+    let activity = if options.unless_in_use {
+        Some(archive.activity(cluster.as_ref(), &catalog).await?)
+    } else {
+        None
+    };
     let mut restorer = Restorer::<I> {
         catalog,
-        archive,
+        archive: archive.clone(),
         choice: Choice {
             history: options.history.map(Epoch),
             base: options.base,
@@ -51,26 +112,23 @@ pub(super) async fn fill<I: Interface>(
         volume,
         flags,
     };
-    let target = match options.time {
-        Some(time_ms) => restorer.resolve(time_ms).await?,
-        None => options.mark().map_or(Target::Latest, Target::Mark),
+    let download = Box::pin(restorer.run(options));
+    let state = match activity {
+        Some(activity) => unless_grown(&archive, activity, download).await,
+        None => download.await.map(Some),
     };
-    let (mut machine, plan) = restorer.start(target).await?;
-    let Restorer {
-        archive, catalog, ..
-    } = restorer;
-    replay_log(&archive, &plan, &mut machine).await?;
-    if let Target::Mark(mark) = target
-        && mark != machine.mark()
-    {
-        let [wanted, found] = [mark, machine.mark()].map(|mark| describe_mark(I::NAME, mark));
-        let what = if machine.mark() > mark {
-            format!("there is no {wanted}; the next one is {found}")
-        } else {
-            format!("the archive does not have {wanted}; the log before it ends at {found}")
-        };
-        return Err(target::out_of_range(&catalog, &what));
-    }
+    let state = state.map_err(|error| suggest_source(error, options, cluster.as_ref()))?;
+    let Some((machine, plan)) = state else {
+        return Ok(Attempt::InUse(archive.cluster_id().to_owned()));
+    };
+    let catalog = restorer.catalog;
+    let end = Cursor {
+        history: plan.base.history,
+        position: machine.applied(),
+    };
+    // The state is whole, so a failure to date it does not fail the restore.
+    let last_write_ms = archive.last_write_ms(&catalog, end).await.unwrap_or(None);
+    let created_ms = cluster.map_or(JUMP_ORIGIN_MS, |cluster| cluster.created_unix_ms);
     let new_id = options.cluster_id.clone();
     let new_id = new_id.unwrap_or_else(|| standalone_archive_id(&volume.identity().volume));
     // This may fail, because a restore needs only read access. Without the record, a later restore asks
@@ -92,11 +150,35 @@ pub(super) async fn fill<I: Interface>(
         description: format!("the archive of the cluster {id}"),
         warnings: incomplete.unwrap_or_default() + &warnings(&catalog),
         jump: target::jump(&catalog, created_ms, unix_ms()),
+        fingerprint: archive.fingerprint(end.history, end.position.index),
+        last_write_ms,
     };
-    Ok((machine, filled))
+    Ok(Attempt::Filled(machine, Box::new(filled)))
 }
 
 impl<I: Interface> Restorer<'_, I> {
+    /// Restores the target that `options` name.
+    async fn run(&mut self, options: &Options) -> Result<(I::Machine, Plan)> {
+        let target = match options.time {
+            Some(time_ms) => self.resolve(time_ms).await?,
+            None => options.mark().map_or(Target::Latest, Target::Mark),
+        };
+        let (mut machine, plan) = self.start(target).await?;
+        replay_log(&self.archive, &plan, &mut machine).await?;
+        if let Target::Mark(mark) = target
+            && mark != machine.mark()
+        {
+            let [wanted, found] = [mark, machine.mark()].map(|mark| describe_mark(I::NAME, mark));
+            let what = if machine.mark() > mark {
+                format!("there is no {wanted}; the next one is {found}")
+            } else {
+                format!("the archive does not have {wanted}; the log before it ends at {found}")
+            };
+            return Err(target::out_of_range(&self.catalog, &what));
+        }
+        Ok((machine, plan))
+    }
+
     /// Restores the newest readable base backup from which the log leads to `target`.
     async fn start(&mut self, target: Target) -> Result<(I::Machine, Plan)> {
         let mut first_error = None;

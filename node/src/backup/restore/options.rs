@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use standby_archive::{BaseId, Error, Result, StoreOptions};
+use standby_control::archive::UNLESS_IN_USE_VARIABLE;
 use standby_interface::units::parse_size;
 use standby_interface::{LEVEL_MAX, cgroup_memory_limit};
 use standby_mirror::{Omissions, SourceOptions};
@@ -39,8 +40,8 @@ pub struct Options {
     #[arg(long, value_name = "ID")]
     pub(super) cluster_id: Option<String>,
 
-    /// The cluster whose archive to restore. Default: the only one at --url that no cluster which was
-    /// restored from it has replaced.
+    /// The cluster whose archive to restore. Default: the only one at --url that no other cluster has
+    /// replaced.
     #[arg(long, value_name = "ID")]
     pub(super) source_cluster_id: Option<String>,
 
@@ -59,7 +60,7 @@ pub struct Options {
 
     /// Restore up to and including this etcd revision.
     #[arg(long, group = "target")]
-    revision: Option<u64>,
+    pub(super) revision: Option<u64>,
 
     /// Restore up to and including this ZEO transaction, given in hexadecimal.
     #[arg(long, group = "target", value_parser = tid)]
@@ -117,6 +118,11 @@ pub struct Options {
     /// archive that cannot be restored is still an error.
     #[arg(long, conflicts_with_all = ["import", "target", "source_cluster_id", "history", "base"])]
     pub(super) if_present: bool,
+
+    /// Succeed, and leave the data directory empty, if a cluster still writes the archive. Unless its
+    /// archiver has stopped cleanly or long ago, this takes a little more than six of its intervals.
+    #[arg(long, env = UNLESS_IN_USE_VARIABLE)]
+    pub(super) unless_in_use: bool,
 
     /// Also write the result to this file, as JSON.
     #[arg(long, value_name = "FILE")]

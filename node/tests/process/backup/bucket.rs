@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use standby_control::archive::{NO_ARCHIVE, RESTORED, VERIFIED};
+use standby_control::archive::{ARCHIVE_IN_USE, NO_ARCHIVE, RESTORED, SURVEYED, VERIFIED};
 use standby_node::replication::unix_ms;
 use standby_testkit::{Archiver, ClusterSpec, LoopbackCluster, Polling};
 use tempfile::TempDir;
@@ -98,7 +98,7 @@ impl Bucket {
             .expect("start the archiver")
     }
 
-    /// Runs `restore` or `verify` in a new directory.
+    /// Runs `restore`, `survey` or `verify` in a new directory.
     pub async fn run<W: Workload>(&self, command: &str, flags: &[&str]) -> Outcome {
         self.run_in::<W>(command, &self.new_dir(), flags).await
     }
@@ -116,16 +116,16 @@ impl Bucket {
         run.args([command, W::INTERFACE.flag()])
             .args(&self.flags)
             .args(flags);
-        run.arg("--data-dir")
-            .arg(dir)
-            .arg("--termination-log")
-            .arg(&log);
+        if command != "survey" {
+            run.arg("--data-dir").arg(dir);
+        }
+        run.arg("--termination-log").arg(&log);
         let output = tokio::time::timeout(TIMEOUT, run.kill_on_drop(true).output()).await;
         let output = output.expect("it ends in time").expect("start");
         let errors = String::from_utf8_lossy(&output.stderr);
         let json: serde_json::Value =
             serde_json::from_slice(&fs::read(log).expect(&errors)).expect("JSON");
-        let succeeded = [RESTORED, VERIFIED, NO_ARCHIVE]
+        let succeeded = [RESTORED, VERIFIED, SURVEYED, NO_ARCHIVE, ARCHIVE_IN_USE]
             .iter()
             .any(|reason| json["reason"] == *reason);
         assert_eq!(output.status.success(), succeeded, "{json}: {errors}");
@@ -197,4 +197,19 @@ pub async fn time_between_writes(archiver: &Archiver) -> String {
 pub async fn eventually<T>(what: &str, check: impl AsyncFn() -> Option<T>) -> T {
     let found = Polling::new(TIMEOUT, 20).find(what, async || Ok(check().await));
     found.await.expect("found in time")
+}
+
+/// Stops an archiver cleanly.
+pub async fn stop(archiver: Archiver) {
+    super::faults::signal(
+        archiver.pid().expect("running"),
+        rustix::process::Signal::TERM,
+    );
+    assert!(archiver.wait_for_exit().await.expect("it exits").success());
+}
+
+/// Copies a directory.
+pub async fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-R").args([from, to]).status().await;
+    assert!(copied.expect("run").success());
 }

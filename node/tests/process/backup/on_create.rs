@@ -73,8 +73,10 @@ async fn the_archiver_reports_an_archive_that_its_cluster_does_not_descend_from(
     drop((archiver, earlier));
 
     let (cluster, archiver, _) = archived::<Client>(&bucket, 1, &[]).await;
-    let report = archiver.catch_up(&cluster).await.expect("archived");
-    assert_eq!(report.unrelated_archives, ["earlier"]);
+    let listed = archiver.wait("the other archive", |report| {
+        report.unrelated_archives == ["earlier"]
+    });
+    listed.await.expect("reported");
     drop(archiver);
     let archiver = bucket
         .archiver(&cluster, &["--restored-from=earlier"])

@@ -187,7 +187,7 @@ async fn overlapping_log_objects_of_two_copies_are_refused() {
         batch.push(&entries, 0).expect("in order");
         let (id, payload) = batch.take().expect("entries");
         let sealed = archive
-            .seal_log(history, id, 2, payload)
+            .seal_log(history, id, 2, payload, None)
             .await
             .expect("sealed");
         archive.upload(&sealed).await.expect("uploaded");

@@ -50,6 +50,13 @@ impl Standalone {
         }
     }
 
+    /// Another node and archiver, which write to the same URL.
+    pub fn beside(&self) -> Self {
+        let mut other = Self::new();
+        other.bucket.flags.clone_from(&self.bucket.flags);
+        other
+    }
+
     /// Offsets the clock of `node` or `archiver`. The first call must precede the process's start.
     pub fn set_clock(&self, name: &str, offset: &str) {
         let next = self.bucket.scratch("next.clock");
