@@ -25,7 +25,7 @@ groups:
       - alert: StandbyClusterUnavailable
         expr: |
           max by (cluster_namespace, cluster_name) (standby_operator_cluster_condition{
-            condition="Available", status!="True", reason!~"AwaitingNodes|Hibernating|Hibernated|Deleting|Replica|Mirroring"})
+            condition="Available", status!="True", reason!~"Surveying|AwaitingNodes|Hibernating|Hibernated|Deleting|Replica|Mirroring"})
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -64,7 +64,6 @@ impl Operator {
                 ..Settings::default()
             },
             adopted_id: &|| None,
-            retained_pvcs: &std::collections::BTreeMap::new,
             highest_serial: &|| 0,
             name_conflict: &|_| None,
         };

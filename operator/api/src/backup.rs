@@ -36,6 +36,8 @@ pub const CONDITION_EARLIER_ARCHIVE: &str = "EarlierArchive";
 pub const ANNOTATION_BACKUP: &str = "standby.dev/backup";
 /// Request, any new text: verify the newest base backup now.
 pub const ANNOTATION_VERIFY_BACKUP: &str = "standby.dev/verify-backup";
+/// Annotation, any new text: carry out `spec.bootstrap` although an earlier cluster of this name has done so.
+pub const ANNOTATION_RESTORE_REQUEST: &str = "standby.dev/restore-request";
 /// Maximum length of those requests.
 pub const REQUEST_LENGTH_MAX: usize = 64;
 
@@ -50,10 +52,9 @@ pub const BACKUP_ROWS_MAX: usize = 20;
 pub struct Backup {
     /// Where backups are stored.
     pub store: Store,
-    /// What a new cluster without spec.bootstrap does if the store has backups under its namespace
-    /// and name. RestoreIfPresent: it restores the latest state, and starts empty only if there are
-    /// none. Empty: it ignores them, and warns. Retained PVCs win over both. Defaults to
-    /// RestoreIfPresent.
+    /// What a new cluster without retained PVCs does if the store has backups under its namespace and
+    /// name. RestoreIfPresent: it restores the latest state, or asks if that is ambiguous. Empty: it
+    /// ignores them, and warns. Defaults to RestoreIfPresent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "OnCreate")]
     pub on_create: Option<OnCreate>,

@@ -35,7 +35,9 @@ pub const COMPONENT_OPERATOR: &str = "operator";
 
 /// PVC annotation: the cluster ID under which the volume was created (V10).
 pub const ANNOTATION_CLUSTER_ID: &str = "standby.dev/cluster-id";
-/// PVC annotation: hash of the `spec.bootstrap` that the volume's data began with.
+/// PVC annotation: what the volume's data began with, as JSON.
+pub const ANNOTATION_ORIGIN: &str = "standby.dev/origin";
+/// PVC annotation of 0.10.0: hash of the `spec.bootstrap` that the volume's data began with.
 pub const ANNOTATION_BOOTSTRAP: &str = "standby.dev/bootstrap";
 /// PVC annotation: the storage class that the spec named. An admission webhook or a restore may have
 /// given the PVC another, which must not make the operator replace it again and again.
@@ -49,7 +51,7 @@ pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
 /// Pod and PVC annotation: the number of hosts that appeared able to run the node when the object
 /// was created. It is set only under `spread.hosts: Required`.
 pub const ANNOTATION_ELIGIBLE_HOSTS: &str = "standby.dev/eligible-hosts";
-/// Pod annotation: the pod had no owner, as after a restore, and the operator adopted it.
+/// Pod and view annotation: the object had no owner, as after a restore, and the operator adopted it.
 pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
@@ -92,6 +94,9 @@ pub const ANNOTATION_ACCEPT_DATA_LOSS: &str = "standby.dev/accept-data-loss";
 /// The value is that of [`ANNOTATION_ACCEPT_DATA_LOSS`] without `node`. `losesUpTo` is needed only
 /// if `status.options` lists it; `epoch` is the highest epoch that any node reports.
 pub const ANNOTATION_ACCEPT_RECOVERY: &str = "standby.dev/accept-recovery";
+/// Request, `<candidate>@<cluster uid>`: what a new cluster starts from. The candidate is `volumes`,
+/// `archive/<cluster ID>`, `bootstrap` or `empty`. Void for any other resource.
+pub const ANNOTATION_START_FROM: &str = "standby.dev/start-from";
 /// Request: comma-separated names of pods that must not be given a role.
 pub const ANNOTATION_FENCE: &str = "standby.dev/fence";
 /// Request: comma-separated `<pod>@<pod uid>` entries to recreate. The primary is switched over

@@ -4,7 +4,7 @@
 use crate::{backup, migration, names, site};
 
 /// Every request annotation, in alphabetical order.
-pub const ALL: [&str; 16] = [
+pub const ALL: [&str; 17] = [
     names::ANNOTATION_ACCEPT_DATA_LOSS,
     names::ANNOTATION_ACCEPT_RECOVERY,
     backup::ANNOTATION_BACKUP,
@@ -19,6 +19,7 @@ pub const ALL: [&str; 16] = [
     names::ANNOTATION_RESTART,
     names::ANNOTATION_REVOKE_CERTIFICATES,
     names::ANNOTATION_SCRUB,
+    names::ANNOTATION_START_FROM,
     names::ANNOTATION_SWITCHOVER,
     backup::ANNOTATION_VERIFY_BACKUP,
 ];

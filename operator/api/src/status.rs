@@ -50,8 +50,8 @@ pub struct NextStep {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct OptionStatus {
-    /// One of restart, wait, promote, unfence, makeRoom, add, refill, restore, acceptDataLoss or
-    /// acceptRecovery.
+    /// One of restart, wait, promote, unfence, makeRoom, add, refill, restore, start, acceptDataLoss
+    /// or acceptRecovery.
     #[schemars(length(max = 64))]
     pub action: String,
     /// The pod that the action applies to.

@@ -61,6 +61,13 @@ pub const UNREPORTED_ENTRIES_MAX: u64 = 1 << 36;
 /// How far above the highest known epoch an approved recovery continues, so that unreachable nodes
 /// end up below it.
 pub const RECOVERY_EPOCH_MARGIN: u64 = 1_000;
+/// The start of 2026. The epoch and the size of a jump grow with the time since then, so that they exceed
+/// those of histories of which nothing is left.
+pub const JUMP_ORIGIN_MS: u64 = 1_767_225_600_000;
+/// Entries that such a history may have committed per millisecond.
+pub const JUMP_ENTRIES_PER_MS: u64 = 100;
+/// Maximum number of `spec.bootstrap` requests that a cluster's origin remembers.
+pub const BOOTSTRAP_KEYS_MAX: usize = 8;
 /// How long the cluster must be healthy before a switchover to a preferred node.
 pub const PREFERRED_AFTER_MS: u64 = 60_000;
 /// How long a node that is better isolated from the primary, or has a fuller history, must stay

@@ -9,6 +9,7 @@ mod healthy;
 mod planner;
 mod readers;
 mod reconciler;
+mod recreation;
 mod replay;
 mod resources;
 mod routes;

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::Store;
 use crate::migration::EtcdSource;
 
-/// The data that a new cluster starts with. Immutable.
+/// The data that a new cluster starts with. It cannot be added or changed later, but can be removed
+/// once the cluster has started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(

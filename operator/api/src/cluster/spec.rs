@@ -90,6 +90,9 @@ use crate::zeo::ZeoOptions;
         description = "Whether writes reach the archive. Empty without spec.backup"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    validation = Rule::new("!has(oldSelf.spec.bootstrap) || has(self.spec.bootstrap) || (has(oldSelf.status) && (has(oldSelf.status.mirror) ? oldSelf.status.mirror.phase == 'Finished' : has(oldSelf.status.epoch) && !(has(oldSelf.spec.bootstrap.etcd) && oldSelf.spec.bootstrap.etcd.follow)))").field_path(".spec.bootstrap").message(
+        "bootstrap can be removed only once the cluster has started, and with follow after its cutover"
+    ),
     validation = Rule::new("self.metadata.name.size() <= 40").message(Message::Expression(
         "'metadata.name must have at most 40 characters, was \"' + self.metadata.name + '\": pod \
          and Service names are derived from it'".into()
@@ -128,7 +131,7 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))").field_path(".replicaGroups").message(
         "recovery needs interface: Zeo"
     ),
-    validation = Rule::new("has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)").field_path(".bootstrap").message(
+    validation = Rule::new("!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)").field_path(".bootstrap").message(
         "bootstrap is immutable: create a new cluster"
     ),
     validation = Rule::new("!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == 'Candidate' ? g.instances : 0).sum() <= 9").field_path(".replicaGroups").message(

@@ -8,6 +8,8 @@ string_enum! {
         Archiving = "Archiving",
         /// `BackedUp`, with status `Unknown`: the cluster is hibernated or a replica cluster.
         Suspended = "Suspended",
+        /// `BackedUp`: the site was demoted, and its archive does not record that yet.
+        RecordingDemotion = "RecordingDemotion",
         /// `BackedUp`: the cluster is starting, or the first base backup is not complete.
         AwaitingFirstBackup = "AwaitingFirstBackup",
         /// `BackedUp`: the archiver does not run, or does not report.
@@ -40,6 +42,8 @@ string_enum! {
         ArchiveAmbiguous = "ArchiveAmbiguous",
         /// The archive belongs to another interface or another history.
         ArchiveConflict = "ArchiveConflict",
+        /// Another cluster still writes the archive, so it was not restored.
+        ArchiveInUse = "ArchiveInUse",
         /// An object is missing, truncated or fails its checksum.
         ArchiveDamaged = "ArchiveDamaged",
         /// A newer version wrote the archive.

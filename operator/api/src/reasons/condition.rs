@@ -12,6 +12,10 @@ string_enum! {
         /// The recorded view has not been read yet.
         #[default]
         ViewUnknown = "ViewUnknown",
+        /// A new cluster finds out which volumes and archives exist under its name.
+        Surveying = "Surveying",
+        /// No candidate is known to have the writes of all others, so the user must choose one.
+        StartBlocked = "StartBlocked",
         /// There is no view, and not every node has reported that its volume is new.
         AwaitingNodes = "AwaitingNodes",
         /// There is no view and every volume is new, so the first view is being recorded.

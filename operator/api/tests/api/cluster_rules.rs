@@ -531,14 +531,35 @@ fn with_restore(target: &Value) -> Value {
 }
 
 #[test]
-fn bootstrap_cannot_be_added_changed_or_removed() {
+fn bootstrap_cannot_be_added_or_changed() {
     let without = cluster(&json!({ "storage": { "size": "1Gi" } }));
     let one = with_restore(&json!({ "revision": 1 }));
     let other = with_restore(&json!({ "time": "2026-12-01T09:30:00.5+01:00" }));
     assert_eq!(validate(None, &other), "");
     assert_eq!(validate(Some(&one), &one), "");
-    for (old, new) in [(&without, &one), (&one, &other), (&one, &without)] {
+    for (old, new) in [(&without, &one), (&one, &other)] {
         assert_rejected(Some(old), new, "bootstrap is immutable");
+    }
+}
+
+#[test]
+fn bootstrap_can_be_removed_once_it_has_been_carried_out() {
+    let without = cluster(&json!({ "storage": { "size": "1Gi" } }));
+    let restore = with_restore(&json!({ "revision": 1 }));
+    let etcd = json!({"endpoints": ["https://etcd:2379"], "follow": true});
+    let follow = cluster(&json!({"storage": {"size": "1Gi"}, "bootstrap": {"etcd": etcd}}));
+    let mirror = |phase: &str| json!({"epoch": 2, "mirror": {"phase": phase}});
+    for (mut old, status, is_accepted) in [
+        (restore.clone(), json!({}), false),
+        (restore, json!({"epoch": 1}), true),
+        (follow.clone(), json!({"epoch": 1}), false),
+        (follow.clone(), mirror("Following"), false),
+        (follow, mirror("Finished"), true),
+    ] {
+        old["status"] = status;
+        let errors = validate(Some(&old), &without);
+        assert_eq!(errors.is_empty(), is_accepted, "{old}: {errors}");
+        assert!(is_accepted || errors.contains("bootstrap can be removed only"));
     }
 }
 

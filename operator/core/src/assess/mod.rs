@@ -14,12 +14,13 @@ use standby_core::View;
 pub(crate) use self::situation::{SiteStep, Situation, ViewRecovery};
 use crate::health::degraded::is_damaged;
 use crate::health::primary::{self, PrimaryHealth};
-use crate::model::Recorded;
-use crate::rules::{Context, volume_discard};
+use crate::model::{Recorded, Start, StartVerdict};
+use crate::rules::{Context, restore, start, volume_discard};
 
 /// Assesses the cluster, including which of its volumes must be kept.
 pub(crate) fn assess(ctx: Context<'_>) -> Situation {
-    let situation = assess_phase(ctx);
+    let start = start::evaluate(ctx.observation);
+    let situation = assess_phase(ctx, &start);
     let primary = ctx.observation.view().map(|view| &view.primary);
     Situation {
         keep_all_volumes: volume_discard::reason_to_keep_all(ctx, situation.phase),
@@ -27,11 +28,12 @@ pub(crate) fn assess(ctx: Context<'_>) -> Situation {
             .filter(|node| is_damaged(ctx.observation, node))
             .map(|node| node.name.clone()),
         view_may_be_stale: view_recovery::view_may_be_stale(ctx),
+        start,
         ..situation
     }
 }
 
-fn assess_phase(ctx: Context<'_>) -> Situation {
+fn assess_phase(ctx: Context<'_>, start: &Start) -> Situation {
     let cluster = &ctx.observation.cluster;
     if cluster.deleting {
         return view_recovery::assess_deletion(ctx);
@@ -43,7 +45,16 @@ fn assess_phase(ctx: Context<'_>) -> Situation {
         ),
         _ if cluster.hibernated => hibernation::assess(ctx),
         _ if cluster.sites.is_replica() => site::assess_replica(ctx),
-        Recorded::Absent => view_recovery::assess_missing_view(ctx),
+        _ if start.verdict == StartVerdict::Ask => Situation::new(
+            Phase::StartBlocked,
+            format!("{}: see .status.options", start.why),
+        ),
+        _ if start.is_undecided() => Situation::new(Phase::Surveying, &start.why),
+        _ if let Some(why) = restore::preparation(ctx.observation, start) => {
+            Situation::new(Phase::AwaitingNodes, why)
+        }
+        _ if let Some(situation) = view_recovery::assess_jump(ctx, start) => situation,
+        Recorded::Absent => view_recovery::assess_missing_view(ctx, start),
         Recorded::View(view) => view_recovery::assess_stale_view(ctx, view)
             .or_else(|| site::assess_home(ctx, view))
             .unwrap_or_else(|| assess_primary(ctx, view)),

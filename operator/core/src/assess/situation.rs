@@ -6,7 +6,7 @@ use standby_api::reasons::Phase;
 use standby_core::{Micros, NodeId, View};
 
 use crate::health::primary::Failure;
-use crate::model::{NodeFacts, Observation, Recovery};
+use crate::model::{NodeFacts, Observation, Recovery, Start};
 use crate::rules::data_loss::ApprovedLoss;
 use crate::rules::site::Promotion;
 use crate::spec::sites::Closure;
@@ -19,6 +19,8 @@ pub(crate) struct Situation {
     pub phase: Phase,
     /// Why the cluster is in this phase.
     pub why: String,
+    /// What the cluster starts from.
+    pub start: Start,
     /// A sign of trouble that does not warrant an action.
     pub suspicion: Option<String>,
     /// How long a delayed failover waits at most.
@@ -93,6 +95,7 @@ impl Situation {
         Self {
             phase,
             why: why.into(),
+            start: Start::default(),
             suspicion: None,
             wait_limit: None,
             failure: None,

@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use standby_api::names;
 use standby_api::reasons::Phase;
 use standby_core::{Epoch, Index, NodeId, View};
 
@@ -11,7 +12,7 @@ use super::situation::{Situation, ViewRecovery};
 use crate::health::compatibility::has_other_interface;
 use crate::health::eligibility::{Obstacle, could_lead};
 use crate::model::{
-    NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recorded, Recovery,
+    NodeFacts, NodeReport, NodeRole, Observation, PodFacts, PvcFacts, Recorded, Recovery, Start,
 };
 use crate::rules::candidates::{self, Vacancy};
 use crate::rules::{Context, data_loss, longest_log, restore, takeover_grace};
@@ -49,22 +50,60 @@ pub(super) fn assess_stale_view(ctx: Context<'_>, recorded: &View) -> Option<Sit
     let highest = superseding_views(ctx, recorded)
         .into_iter()
         .max_by_key(|view| view.epoch)?;
-    Some(assess_recovery(ctx, Some(recorded), highest))
+    Some(assess_recovery(ctx, Some(recorded), highest, None))
 }
 
 /// There is no view object. A first view is created only if no volume has ever had one (V10).
-pub(super) fn assess_missing_view(ctx: Context<'_>) -> Situation {
+pub(super) fn assess_missing_view(ctx: Context<'_>, start: &Start) -> Situation {
     let Some(adopted) = adopted_views(ctx.observation).max_by_key(|view| view.epoch) else {
-        return assess_first_view(ctx);
+        return assess_first_view(ctx, start);
     };
     let recorded_earlier = ctx.tracker.recorded_above(ctx.observation, adopted.epoch);
-    assess_recovery(ctx, None, recorded_earlier.unwrap_or(adopted))
+    assess_recovery(ctx, None, recorded_earlier.unwrap_or(adopted), None)
 }
 
-fn assess_first_view(ctx: Context<'_>) -> Situation {
+/// Assesses the recovery with which retained volumes begin a new history, if they must.
+pub(super) fn assess_jump(ctx: Context<'_>, start: &Start) -> Option<Situation> {
+    start.jump?;
+    let recorded = ctx.observation.view();
+    let views = adopted_views(ctx.observation).chain(recorded);
+    let highest = views.max_by_key(|view| view.epoch)?;
+    Some(assess_recovery(ctx, recorded, highest, Some(start)))
+}
+
+/// The approval that the jump of `start` stands for. The user's choice also covers the volumes that no
+/// longer exist, but not a node that may still report.
+fn jump_approval(
+    observation: &Observation,
+    start: &Start,
+    is_blocked: bool,
+) -> Option<RecoveryApproval> {
+    let is_settled = |facts: &NodeFacts| facts.live().is_some() || has_never_run(facts);
+    let is_covered = !is_blocked || (start.is_chosen && observation.nodes.values().all(is_settled));
+    let (by, why) = if start.is_chosen {
+        (
+            names::ANNOTATION_START_FROM,
+            "the retained volumes were chosen",
+        )
+    } else {
+        (
+            "standby-operator",
+            "the volumes were taken back to an earlier state",
+        )
+    };
+    is_covered.then(|| RecoveryApproval {
+        cluster: String::new(),
+        epoch: 0,
+        loses_up_to: None,
+        by: by.to_owned(),
+        why: format!("{why}, and may lack acknowledged writes"),
+    })
+}
+
+fn assess_first_view(ctx: Context<'_>, start: &Start) -> Situation {
     let observation = ctx.observation;
     let unused_volumes = unused_volumes(ctx);
-    let mut blockers = Vec::from_iter(restore::first_view_blocker(ctx));
+    let mut blockers = Vec::from_iter(restore::first_view_blocker(observation, start));
     for (name, facts) in &observation.nodes {
         // Surplus nodes must report too, because their volumes may hold data. Those with new
         // volumes are exempt: they may be unschedulable and never report.
@@ -177,8 +216,14 @@ fn unused_volumes(ctx: Context<'_>) -> BTreeSet<String> {
         .collect()
 }
 
-/// The view object is missing or superseded by `highest` (V10).
-fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) -> Situation {
+/// The view object is missing or superseded by `highest` (V10), or the volumes must make the jump of
+/// `jumping`.
+fn assess_recovery(
+    ctx: Context<'_>,
+    recorded: Option<&View>,
+    highest: &View,
+    jumping: Option<&Start>,
+) -> Situation {
     let observation = ctx.observation;
     let Survey {
         mut blockers,
@@ -210,7 +255,16 @@ fn assess_recovery(ctx: Context<'_>, recorded: Option<&View>, highest: &View) ->
         approval: None,
     };
     let mismatch = describe_mismatch(observation, recorded, highest);
-    let (phase, why) = if blockers.is_empty() {
+    let implied = jumping.and_then(|start| jump_approval(observation, start, !blockers.is_empty()));
+    let (phase, why) = if let Some(approval) = implied
+        && let Some(primary) = next_primary
+            .clone()
+            .or_else(|| last_resort_primary(observation))
+    {
+        let why = format!("{}, so a new history begins", approval.why);
+        (next_primary, recovery.approval) = (Some(primary), Some(approval));
+        (Phase::Recovering, why)
+    } else if blockers.is_empty() {
         (
             Phase::Recovering,
             format!("{mismatch}, and every node has reported"),

@@ -6,11 +6,14 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::backup::BackupStatus;
 use standby_api::reasons::{BackupReason, Phase};
+use standby_core::lineage::Origin;
 
 use super::failure::{self, ARCHIVE_STORE};
 use super::{Inputs, Pass, State};
-use crate::resources::backup::{self, Task};
+use crate::resources::backup::{self, Task, TaskObjects};
+use crate::rules::start;
 use crate::spec::backup::Archive;
+use crate::status::Aspect;
 
 /// The archiver's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +27,10 @@ pub struct ArchiverConfig {
 impl Inputs<'_> {
     /// The state of `BackedUp` while no backups are taken on purpose.
     pub(super) fn suspension(self) -> Option<State> {
-        let message = if self.cluster.sites.is_replica() {
+        let message = if self.records_demotion() {
+            let message = "the archive does not record yet that this site was demoted";
+            return Some(State::fails(BackupReason::RecordingDemotion, message));
+        } else if self.cluster.sites.is_replica() {
             "a replica cluster takes no backups until it is promoted"
         } else if self.plan.phase == Phase::Hibernated {
             "the cluster is hibernated"
@@ -34,9 +40,45 @@ impl Inputs<'_> {
         Some(State::fails(BackupReason::Suspended, message))
     }
 
+    /// Whether the archiver of a demoted site must still store its origin. Otherwise a restore would take
+    /// the site for the home.
+    fn records_demotion(self) -> bool {
+        let was_archiving = self.previous_condition(Aspect::Backups).is_some()
+            && !self.had(Aspect::Backups, BackupReason::Suspended);
+        let is_stored = || {
+            let pod = self.pod(Task::Archive).filter(|pod| !pod.deleting);
+            let wanted = self.archiver_pod();
+            let hash = wanted.as_ref().and_then(TaskObjects::built_from);
+            pod.is_some_and(|pod| pod.built_from.as_ref() == hash) && self.catalog().is_some()
+        };
+        self.cluster.sites.closure().is_some() && was_archiving && !is_stored()
+    }
+
+    fn archiver_pod(self) -> Option<TaskObjects> {
+        let restored_from = self
+            .previous
+            .and_then(|status| status.restored_from.as_deref());
+        let archive = self.cluster.backups.archive.as_ref()?;
+        Some(backup::archiver(
+            self.cluster,
+            archive,
+            restored_from,
+            &self.origin(),
+        ))
+    }
+
+    /// What the archive must record about the cluster's data.
+    fn origin(self) -> Origin {
+        let record = self.plan.start.record.as_ref();
+        record.map_or_else(
+            || start::stored_origin(self.observation),
+            |record| record.origin.clone(),
+        )
+    }
+
     /// The state of `BackedUp` while the cluster is not ready for an archiver.
     pub(super) fn prerequisite(self) -> Option<State> {
-        self.observation.view().is_none().then(|| {
+        (self.observation.view().is_none() || self.observation.is_new()).then(|| {
             let message = format!("waiting for the cluster: {}", self.plan.why);
             State::fails(BackupReason::AwaitingFirstBackup, message)
         })
@@ -73,8 +115,16 @@ impl Pass<'_> {
         status: &mut BackupStatus,
     ) {
         let inputs = self.inputs;
+        let restored_from = self.status.restored_from.clone();
+        let origin = inputs.origin();
+        let wanted =
+            |cluster: &_| backup::archiver(cluster, archive, restored_from.as_deref(), &origin);
         if inputs.suspension().is_some() {
             status.base_due_since = None;
+            if inputs.records_demotion() {
+                self.plan.config = Some(ArchiverConfig::default());
+                return self.keep_running(Task::Archive, wanted, inputs.report().is_some());
+            }
             return self.delete(Task::Archive, "backups are suspended");
         }
         let base_due = archive.base.last_due(inputs.moment.wall).max(requested);
@@ -88,8 +138,6 @@ impl Pass<'_> {
             base_due,
         });
 
-        let restored_from = self.status.restored_from.clone();
-        let wanted = |cluster: &_| backup::archiver(cluster, archive, restored_from.as_deref());
         if inputs.pod(Task::Archive).is_some() || inputs.prerequisite().is_none() {
             self.keep_running(Task::Archive, wanted, inputs.report().is_some());
         }

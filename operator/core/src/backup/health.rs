@@ -45,7 +45,10 @@ impl Pass<'_> {
         match state.reason {
             Reason::Archiving => self.emit(EventReason::Archiving, state.message),
             // A failed verification has an Event of its own.
-            Reason::Suspended | Reason::AwaitingFirstBackup | Reason::VerificationFailed => {}
+            Reason::Suspended
+            | Reason::RecordingDemotion
+            | Reason::AwaitingFirstBackup
+            | Reason::VerificationFailed => {}
             reason => self.emit(
                 EventReason::BackupFailing,
                 format!("{reason}: {}", state.message),

@@ -7,7 +7,7 @@ use jiff::SignedDuration;
 use standby_api::reasons::BackupReason;
 
 use super::limits::{IDENTITY_RETRY_MAX_MINUTES, IDENTITY_RETRY_MIN_SECONDS};
-use super::{Inputs, restore};
+use super::{Inputs, State};
 use crate::model::TaskPod;
 use crate::resources::backup::{Task, TaskObjects};
 use crate::status::Aspect;
@@ -18,9 +18,14 @@ impl Inputs<'_> {
         let (failure, condition) = match task {
             // An archiver that has listed the store has its identity, and may hold unsaved entries.
             Task::Archive if self.catalog().is_none() => (self.archiver_failure(), Aspect::Backups),
-            // A restore that is running may be making progress, so only one that has exited counts.
-            Task::Restore if let Some(exit) = pod.exit.as_ref().filter(|_| !pod.running) => {
-                (Some(restore::failure(self, exit)), Aspect::Restore)
+            // A restore or survey that is running may be making progress, so only one that has exited counts.
+            Task::Survey | Task::SourceSurvey | Task::Restore
+                if let Some(exit) = pod.exit.as_ref().filter(|_| !pod.running) =>
+            {
+                (
+                    Some(State::reported(&exit.reason, &exit.message)),
+                    Aspect::Restore,
+                )
             }
             _ => return false,
         };

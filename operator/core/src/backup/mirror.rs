@@ -8,7 +8,6 @@ use super::limits::{POLL_MS, REPORT_AGE_MAX_MS, TROUBLE_TOLERATED_MS};
 use super::{Inputs, Pass, State};
 use crate::model::MirrorReport;
 use crate::resources::backup::{self, Task};
-use crate::rules::restore;
 use crate::status::Aspect;
 use crate::status::fields::{truncate, truncate_text};
 
@@ -28,7 +27,7 @@ impl<'a> Inputs<'a> {
 
     /// `None` until the cluster has started with the first copy.
     fn mirror_status(self) -> Option<MirrorStatus> {
-        let has_begun = restore::first_node(self.context()).is_none()
+        let has_begun = self.plan.start.continues_views()
             && self
                 .observation
                 .live_reports()

@@ -1,4 +1,4 @@
-//! Supervises the pods that archive, verify, restore and mirror, and adds their state to the status.
+//! Supervises the pods that archive, verify, survey, restore and mirror, and adds their state to the status.
 //!
 //! It runs after the planner and only reads the plan, so no problem with backups can delay a
 //! failover. The planner's own part is to hold the nodes back during a restore.
@@ -15,6 +15,7 @@ mod mirror;
 mod requests;
 mod restore;
 mod restore_option;
+mod survey;
 mod verify;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
@@ -26,14 +27,13 @@ use standby_core::Micros;
 pub use self::archiver::ArchiverConfig;
 use self::lag::LagMeter;
 use self::requests::Requests;
-use crate::model::{BackupFacts, Event, MirrorConfig, Moment, Observation, TaskPod};
+use crate::model::{BackupFacts, Event, MirrorConfig, Moment, Observation, StartVerdict, TaskPod};
 use crate::plan::Plan;
 use crate::resources::backup::{Task, TaskObjects};
 use crate::spec::backup::Archive;
 use crate::spec::validate::ValidatedCluster;
 use crate::status::fields::truncate_text;
 use crate::status::{self, Aspect, Problems};
-use crate::tracker::Tracker;
 
 /// Everything that a decision about backups may depend on.
 #[derive(Clone, Copy)]
@@ -41,7 +41,6 @@ pub(crate) struct Inputs<'a> {
     pub cluster: &'a ValidatedCluster,
     pub observation: &'a Observation,
     pub plan: &'a Plan,
-    pub tracker: &'a Tracker,
     pub facts: &'a BackupFacts,
     /// The last computed status.
     pub previous: Option<&'a StandbyClusterStatus>,
@@ -134,6 +133,7 @@ impl BackupSupervisor {
         };
         pass.supervise_mirror(&mut self.mirror_troubled_since);
         pass.supervise_cutover();
+        pass.supervise_surveys();
         pass.supervise_restore();
         let requests = Requests::pending(inputs);
         if let Some(archive) = &inputs.cluster.backups.archive {
@@ -182,6 +182,13 @@ impl BackupSupervisor {
 impl<'a> Inputs<'a> {
     fn pod(self, task: Task) -> Option<&'a TaskPod> {
         self.facts.pods.get(&task)
+    }
+
+    /// Whether the API server has a status from which the next operator sees that the cluster has started.
+    fn is_start_stored(self) -> bool {
+        let has_epoch = (self.facts.stored.as_ref()).is_some_and(|stored| stored.epoch.is_some());
+        self.plan.start.verdict == StartVerdict::Started
+            && (has_epoch || self.cluster.sites.is_replica())
     }
 
     fn previous_backup(self) -> Option<&'a BackupStatus> {

@@ -50,8 +50,7 @@ impl Pass<'_> {
             (
                 "no node has data, so",
                 "; only once that has worked, you can get this name back: snapshot any volume that ever \
-                 had data, delete the cluster and its PVCs, and apply its manifest again without \
-                 spec.bootstrap and backup.onCreate",
+                 had data, delete the cluster and its PVCs, and apply its manifest again",
             )
         } else {
             ("if no in-sync node comes back,", "")

@@ -8,6 +8,7 @@ use standby_core::{Epoch, NodeId, View};
 use super::kubernetes::{PodFacts, PvcFacts};
 use super::observation::{Observation, join_names};
 use super::precondition::Precondition;
+use crate::resources::origin::OriginRecord;
 use crate::spec::last_healthy::Revision;
 
 /// The pod that will replace a deleted one.
@@ -102,11 +103,22 @@ pub enum Action {
         /// The node name.
         node: String,
     },
-    /// Annotate a PVC with the hash of `spec.bootstrap`.
-    RecordPvcBootstrap {
+    /// Annotate the PVC that `record` names with the origin of its data.
+    RecordPvcOrigin {
         /// The node name.
         node: String,
+        /// The value of the annotation.
+        record: OriginRecord,
     },
+    /// Delete a PVC that a new cluster does not start from, unless a view is recorded at that time.
+    DiscardPvc {
+        /// The node name.
+        node: String,
+        /// The UID of the PVC to delete.
+        uid: String,
+    },
+    /// Delete the view of the volumes that a new cluster does not start from, unless it has changed.
+    DiscardView(View),
     /// Annotate a PVC with the storage class that the spec names now.
     RecordPvcClass {
         /// The node name.
@@ -189,7 +201,8 @@ impl Action {
             | Self::DeletePvc { node, .. }
             | Self::ExpandPvc { node, .. }
             | Self::OwnPvc { node }
-            | Self::RecordPvcBootstrap { node }
+            | Self::RecordPvcOrigin { node, .. }
+            | Self::DiscardPvc { node, .. }
             | Self::RecordPvcClass { node }
             | Self::LabelPod { node, .. } => Some(node),
             _ => None,
@@ -274,10 +287,13 @@ impl fmt::Display for Action {
                 let how = if *force { " by force" } else { "" };
                 write!(f, "delete pod {node}{how}")
             }
-            Self::DeletePvc { node, .. } => write!(f, "delete PVC {node}"),
+            Self::DeletePvc { node, .. } | Self::DiscardPvc { node, .. } => {
+                write!(f, "delete PVC {node}")
+            }
             Self::ExpandPvc { node, bytes } => write!(f, "expand PVC {node} to {bytes} bytes"),
             Self::OwnPvc { node } => write!(f, "own PVC {node}"),
-            Self::RecordPvcBootstrap { node } => write!(f, "record the bootstrap of PVC {node}"),
+            Self::RecordPvcOrigin { node, .. } => write!(f, "record the origin of PVC {node}"),
+            Self::DiscardView(view) => write!(f, "delete the view of epoch {}", view.epoch),
             Self::RecordPvcClass { node } => write!(f, "record the storage class of PVC {node}"),
             Self::LabelPod { node, role } => write!(f, "label pod {node} {role}"),
             Self::RetainPvcs { nodes } => write!(f, "retain PVCs {}", nodes.join(", ")),

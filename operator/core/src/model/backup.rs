@@ -6,51 +6,11 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use standby_api::StandbyClusterStatus;
 use standby_api::reasons::BackupReason;
+use standby_core::lineage::Survey;
 use standby_core::{Index, Micros};
 
 use super::mirror::MirrorReport;
-use crate::resources::backup::{self, Task};
-use crate::resources::pvc;
-use crate::spec::validate::ValidatedCluster;
-
-/// The part of a restore that the planner depends on.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct BootstrapFacts {
-    /// The status shows that the cluster has had a view.
-    pub had_view: bool,
-    /// The UID of the PVC that a restore has completed.
-    pub restored_pvc: Option<String>,
-    /// The UID of the PVC for which the stored status records that the spec's store has no archive.
-    pub fallback_pvc: Option<String>,
-    /// The hash of `spec.bootstrap`, if that is set.
-    pub hash: Option<String>,
-}
-
-impl BootstrapFacts {
-    /// `None` if the spec lets the cluster start empty without looking for data.
-    pub(super) fn new(
-        cluster: &ValidatedCluster,
-        stored: Option<&StandbyClusterStatus>,
-    ) -> Option<Self> {
-        let backups = &cluster.backups;
-        if !backups.may_restore() {
-            return None;
-        }
-        // The record counts only while the spec still names the location that was searched.
-        let fallback = stored.and_then(|status| status.restore_fallback.as_ref());
-        let fallback = fallback.filter(|fallback| {
-            backups.archive_to_restore().is_some_and(|archive| {
-                backup::location(cluster, &archive.store) == fallback.location
-            })
-        });
-        Some(Self {
-            had_view: stored.is_some_and(|status| status.epoch.is_some()),
-            restored_pvc: None,
-            fallback_pvc: fallback.map(|fallback| fallback.pvc_uid.clone()),
-            hash: backups.bootstrap.as_deref().map(pvc::bootstrap_hash),
-        })
-    }
-}
+use crate::resources::backup::Task;
 
 /// The backup pods of a cluster, and what they report.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -77,14 +37,6 @@ impl BackupFacts {
                 && age < i128::from(crate::limits::POD_STUCK_MS);
             !pod.host_down && (pod.running || is_starting)
         })
-    }
-
-    /// The UID of the PVC that a restore has completed.
-    #[must_use]
-    pub fn restored_pvc(&self) -> Option<String> {
-        let pod = self.pods.get(&Task::Restore)?;
-        pod.exit.as_ref().filter(|exit| exit.has_restored())?;
-        pod.subject.clone()
     }
 }
 
@@ -136,19 +88,25 @@ pub struct Exit {
     pub cluster_id: Option<String>,
     /// The index that a restore has reached. `None` if it has left a used volume alone.
     pub index: Option<u64>,
+    /// The archives that a survey has found.
+    pub survey: Option<Survey>,
+    /// The fingerprint of the source that was surveyed or restored.
+    pub source: Option<String>,
+    /// The time of that source's last write, in milliseconds since 1970.
+    pub last_write_ms: Option<u64>,
 }
 
 impl Exit {
-    /// Whether `restore --if-present` has listed the store, and found nothing.
+    /// Whether a restore has left the volume empty, because another cluster still writes the archive.
     #[must_use]
-    pub fn found_no_archive(&self) -> bool {
-        self.succeeded && self.reason == BackupReason::NoArchive.as_str()
+    pub fn found_writer(&self) -> bool {
+        self.succeeded && self.reason == BackupReason::ArchiveInUse.as_str()
     }
 
     /// Whether a restore has left data on the volume.
     #[must_use]
     pub fn has_restored(&self) -> bool {
-        self.succeeded && !self.found_no_archive()
+        self.succeeded && !self.found_writer()
     }
 
     /// Reads a container's termination message: the result as JSON or, if the process did not get

@@ -9,10 +9,10 @@ use standby_api::{Client, Durability, FailoverMode, Interface, StandbyCluster};
 use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
-use super::backup::BootstrapFacts;
 use super::balance::{BalanceFacts, RoleCount};
 use super::kubernetes::PodFacts;
 use super::relay::RelayFacts;
+use super::start::StartFacts;
 use crate::resources::pod::eviction::tolerates_karpenter;
 use crate::resources::{meta, pod};
 use crate::spec::groups::member_of;
@@ -43,8 +43,8 @@ pub struct ClusterFacts {
     pub sites: Sites,
     /// `spec.backup` is set, so the nodes feed an archiver.
     pub is_archived: bool,
-    /// Set if the cluster must start with the data of `spec.bootstrap` or `backup.onCreate`.
-    pub bootstrap: Option<BootstrapFacts>,
+    /// What decides which data the cluster starts with.
+    pub start: StartFacts,
     /// Set if the spec has a relay.
     pub relay: Option<RelayFacts>,
     /// Where the other clusters have their roles.
@@ -293,7 +293,7 @@ pub fn cluster_facts(cluster: &ValidatedCluster, object: &StandbyCluster) -> Clu
         groups: all().filter(is_group).map(group_facts).collect(),
         sites: cluster.sites.clone(),
         is_archived: cluster.backups.archive.is_some(),
-        bootstrap: BootstrapFacts::new(cluster, object.status.as_ref()),
+        start: StartFacts::new(cluster, object),
         relay: cluster.relay.as_ref().map(|relay| RelayFacts {
             routing: relay.routing,
             has_member_ports: relay.has_member_ports,

@@ -6,6 +6,8 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use standby_core::{ClusterId, FOREIGN_VOLUME_MESSAGE, Micros};
 
+use crate::resources::origin::OriginRecord;
+
 /// The state of a pod's node container.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Container {
@@ -86,6 +88,8 @@ pub struct PodFacts {
     pub pinned_volume: Option<String>,
     /// The pod has or had no owner, as after a restore by a backup tool.
     pub adopted: bool,
+    /// An earlier resource with this name owns the pod, which is about to be garbage-collected.
+    pub is_left_over: bool,
 }
 
 impl PodFacts {
@@ -168,6 +172,8 @@ pub struct PvcFacts {
     pub owned: bool,
     /// The cluster ID under which it was created (annotation `standby.dev/cluster-id`).
     pub cluster_id: Option<ClusterId>,
+    /// The annotation `standby.dev/origin`, if it can be read.
+    pub record: Option<OriginRecord>,
     /// The annotation `standby.dev/bootstrap`.
     pub bootstrap: Option<String>,
     /// The name of the bound volume.

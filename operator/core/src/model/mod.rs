@@ -19,11 +19,10 @@ mod relay;
 mod report;
 mod scrub_report;
 mod slow_node;
+mod start;
 
 pub use action::{Action, Deferred, PlannedAction, Replacement};
-pub use backup::{
-    ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, BootstrapFacts, Catalog, Exit, TaskPod,
-};
+pub use backup::{ArchiveReport, ArchivedBase, ArchivedRange, BackupFacts, Catalog, Exit, TaskPod};
 pub use balance::{BalanceFacts, Rebalancing, RoleCount};
 pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits, cluster_facts};
 pub use event::Event;
@@ -43,3 +42,4 @@ pub use report::{
 };
 pub use scrub_report::{KvHash, ScrubFinding, ScrubPass, ScrubReport};
 pub use slow_node::{Shortage, SlowNode};
+pub use start::{BootstrapRequest, Offer, Source, Start, StartFacts, StartVerdict};

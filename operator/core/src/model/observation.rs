@@ -10,9 +10,10 @@ use standby_core::{Micros, NodeId, View};
 use super::cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName};
 use super::feed::Subscription;
 use super::kubernetes::{HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
-use super::report::NodeReport;
+use super::report::{NodeReport, NodeRole};
 use super::scrub_report::ScrubReport;
 use crate::limits;
+use crate::resources::backup::Task;
 
 /// The state of the view object in the API server.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -228,6 +229,33 @@ impl Observation {
             .filter_map(|name| self.nodes.remove_entry(name));
         self.replicas.extend(moved);
         self
+    }
+
+    /// Whether this resource has yet to start: nothing shows that it has had a view, and no primary runs
+    /// that it has taken over, as after `kubectl delete --cascade=orphan`.
+    pub(crate) fn is_new(&self) -> bool {
+        let start = &self.cluster.start;
+        let has_started = |facts: &NodeFacts| {
+            let pod = facts.active_pod().filter(|pod| !pod.is_left_over);
+            let leads = pod.is_some_and(|pod| match &facts.report {
+                Some(report) => report.role == NodeRole::Primary,
+                None => {
+                    pod.ready
+                        && pod.role_label.as_deref()
+                            == Some(standby_api::NodeRole::Primary.as_str())
+                }
+            });
+            let record = facts.pvc.as_ref().and_then(|pvc| pvc.record.as_ref());
+            let has_run = record.is_some_and(|record| record.decision.is_none())
+                || facts.report.iter().any(|report| report.view.is_some());
+            leads || (facts.pvc_created_for_cluster && has_run)
+        };
+        let archiver = start.pods.get(&Task::Archive);
+        start.is_new
+            && !self.cluster.sites.is_replica()
+            && (self.view().is_none() || start.has_inherited_view)
+            && archiver.is_none_or(|pod| pod.built_from.is_none())
+            && !self.nodes.values().any(has_started)
     }
 
     /// An observation whose only nodes are those of `group`, which never takes over.

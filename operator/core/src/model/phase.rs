@@ -33,6 +33,8 @@ enum Pace {
 const fn properties(phase: Phase) -> (Primary, Pace, &'static str) {
     match phase {
         Phase::ViewUnknown             => (Undecided, Brief,   "Reading the recorded view"),
+        Phase::Surveying               => (Undecided, Lasting, "Setting up: looking for earlier data"),
+        Phase::StartBlocked            => (Undecided, Stalled, "Waiting for user action: choose the data to start from"),
         Phase::AwaitingNodes           => (Undecided, Lasting, "Setting up: waiting for the nodes"),
         Phase::FirstView               => (Undecided, Brief,   "Setting up the primary"),
         Phase::Recovering              => (Undecided, Brief,   "Recovering a lost view"),

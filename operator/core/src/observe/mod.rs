@@ -137,24 +137,6 @@ pub fn adopted_id(
     }
 }
 
-/// The PVCs that an earlier cluster with this name has left, each with its annotation
-/// `standby.dev/bootstrap`. There are none once the cluster with this `uid` owns a view.
-#[must_use]
-pub fn retained_pvcs(
-    view: Option<&StandbyView>,
-    objects: &Objects<'_>,
-) -> BTreeMap<String, Option<String>> {
-    if view.is_some_and(|view| owner(view) == Some(objects.uid)) {
-        return BTreeMap::new();
-    }
-    let pvcs = &objects.pvcs;
-    pvcs.iter()
-        .filter(|pvc| is_node_name(objects.name, &pvc.name_any()))
-        .filter(|pvc| owner(&***pvc).is_none() && pvc.metadata.deletion_timestamp.is_none())
-        .map(|pvc| (pvc.name_any(), annotation(pvc, names::ANNOTATION_BOOTSTRAP)))
-        .collect()
-}
-
 fn annotation(pvc: &PersistentVolumeClaim, key: &str) -> Option<String> {
     pvc.annotations().get(key).cloned()
 }
@@ -228,6 +210,7 @@ pub fn nodes(
         pod.skipped_by_drain = host
             .as_deref()
             .is_some_and(|host| skips_drain(host, tolerations));
+        pod.is_left_over = owner(&**object).is_some_and(|owner| owner != uid);
         pod.zone = host.as_deref().and_then(zone);
         facts.never_promoted = meta::is_never_promoted(object.labels());
         // This replaces what holds the PVC, which cannot go away before its pod in any case.
@@ -291,6 +274,8 @@ fn pvc_facts(pvc: &PersistentVolumeClaim, uid: &str, volumes: &Volumes) -> PvcFa
             || owner.is_some_and(|owner| owner != uid),
         owned: owner == Some(uid),
         cluster_id: annotation(pvc, names::ANNOTATION_CLUSTER_ID).map(ClusterId),
+        record: (pvc.annotations().get(names::ANNOTATION_ORIGIN))
+            .and_then(|text| serde_json::from_str(text).ok()),
         bootstrap: annotation(pvc, names::ANNOTATION_BOOTSTRAP),
         volume: volume.cloned(),
         topology_known: volume.is_none_or(|volume| volumes.is_known(volume)),

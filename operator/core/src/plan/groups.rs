@@ -49,7 +49,11 @@ impl Planner<'_> {
     /// Plans every group.
     pub(super) fn plan_groups(&mut self) {
         let observation = self.ctx.observation;
-        if self.situation.phase == Phase::Deleting {
+        // A group's nodes would serve their old data, or start under an ID that the cluster does not keep.
+        let start = &self.situation.start;
+        let may_change_id =
+            start.needs_new_volumes() && observation.cluster.id.0 != observation.cluster.start.uid;
+        if self.situation.phase == Phase::Deleting || start.is_undecided() || may_change_id {
             return;
         }
         let removed = removed_groups(observation);

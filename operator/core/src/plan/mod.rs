@@ -13,12 +13,12 @@ mod planner;
 mod pods;
 mod rebuilds;
 mod requests;
-mod restore;
 mod resyncs;
 mod rollout;
 mod site;
 mod slow_nodes;
 mod standbys;
+mod start;
 mod stuck_pods;
 mod timers;
 mod trials;
@@ -65,7 +65,7 @@ pub fn plan(observation: &Observation, tracker: &mut Tracker, now: Micros) -> Pl
     planner.defer_view_changes_after_takeover();
 
     // This precedes the release of a deleted cluster, after which no operator would act on its PVCs.
-    planner.record_bootstrap();
+    planner.record_origin();
     // A step that would delete a working pod waits if the plan already deletes one. So the order
     // of the next steps is their priority, and the nodes that may take over have the highest.
     planner.plan_pods_and_volumes();

@@ -11,6 +11,7 @@ use super::requests::RequestVerdict;
 use crate::limits;
 use crate::model::{
     Action, Aspect, Deferred, Event, GroupName, PlannedAction, Precondition, Problem, SlowNode,
+    Start, StartVerdict,
 };
 use crate::rules::candidates::CandidateVerdict;
 use crate::rules::groups::Member;
@@ -23,6 +24,8 @@ pub struct Plan {
     pub phase: Phase,
     /// Why the cluster is in this phase.
     pub why: String,
+    /// What the cluster starts from.
+    pub start: Start,
     /// The actions to apply, in order. Once a view is recorded, the remaining actions are obsolete
     /// and the cluster is planned again.
     pub actions: Vec<PlannedAction>,
@@ -107,6 +110,13 @@ impl Plan {
             requeue_after: Micros::from_millis(limits::REPLAN_MAX_MS),
             ..Self::default()
         }
+    }
+
+    /// Whether the views and losses that are known belong to the history that the cluster serves, and
+    /// nothing is left to decide or to record about its start.
+    pub(crate) fn has_own_views(&self) -> bool {
+        self.start.verdict == StartVerdict::Started
+            || (self.start.continues_views() && self.phase != Phase::AwaitingNodes)
     }
 
     pub(super) fn act(&mut self, action: Action, why: impl Into<String>) {

@@ -94,7 +94,9 @@ impl<'a> Planner<'a> {
                 Action::DeletePvc { .. } if is_routine_deletion(self.ctx.observation, action) => {
                     event(EventReason::PvcDeleted).with_kind(EventType::Normal)
                 }
-                Action::DeletePvc { .. } => event(EventReason::PvcDeleted),
+                Action::DeletePvc { .. } | Action::DiscardPvc { .. } => {
+                    event(EventReason::PvcDeleted)
+                }
                 Action::ExpandPvc { .. } => event(EventReason::PvcExpanded),
                 _ => continue,
             });
@@ -168,6 +170,7 @@ impl<'a> Planner<'a> {
             candidates: candidates::verdicts(self.ctx),
             leaving_standbys: self.situation.standbys_to_replace.clone(),
             options: manual_options(self.ctx, self.situation),
+            start: self.situation.start.clone(),
             ..self.plan
         }
     }

@@ -32,7 +32,7 @@ impl Planner<'_> {
     /// Plans the pods and PVCs of the nodes that may take over.
     fn plan_candidates(&mut self) {
         let observation = self.ctx.observation;
-        if self.plan_restore() {
+        if self.plan_start() {
             return;
         }
         let missing = NodeFacts::default();
@@ -250,7 +250,7 @@ impl Planner<'_> {
 
     /// Surplus nodes take no part in rolling updates, but a pod that does not run is still
     /// recreated from the current spec.
-    fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
+    pub(super) fn replace_broken_surplus_pod(&mut self, name: &str, facts: &NodeFacts) {
         match rollout::due(self.ctx.observation, name) {
             Some(due) if due.is_dead() && !self.plan.deletes_a_pod() => {
                 self.plan.act(due.replace(true), due.why());

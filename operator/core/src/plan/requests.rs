@@ -9,7 +9,7 @@ use standby_core::{Epoch, View};
 
 use crate::assess::{Situation, ViewRecovery};
 use crate::health::standby::{self, StandbyHealth};
-use crate::model::{NodeReport, Observation, PhaseExt};
+use crate::model::{NodeReport, Observation, PhaseExt, StartVerdict};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
@@ -95,6 +95,7 @@ fn verdict(ctx: Context<'_>, situation: &Situation, name: &str) -> Option<Verdic
     match name {
         "fence" => Some(fence(observation)),
         "restart" => Some(restart(observation)),
+        "start-from" => Some(start_from(observation, situation)),
         "revoke-certificates" => Some(revocation(ctx)),
         "paused" if requests.paused => Some(done("the operator changes nothing")),
         _ => verdict_from_view(ctx, situation, name),
@@ -121,6 +122,19 @@ fn verdict_from_view(ctx: Context<'_>, situation: &Situation, name: &str) -> Opt
     } else {
         verdict
     })
+}
+
+/// The verdict on the choice of what to start from.
+fn start_from(observation: &Observation, situation: &Situation) -> Verdict {
+    let (cluster, start) = (&observation.cluster, &situation.start);
+    match start.verdict {
+        _ if (cluster.requests.start_from.iter()).any(|choice| choice.uid != cluster.start.uid) => {
+            expired("it was made for another resource with this name")
+        }
+        StartVerdict::Started => done("the cluster has started"),
+        StartVerdict::Ask => refused(&start.why),
+        _ => waiting(situation),
+    }
 }
 
 /// The verdict on a request to revoke all certificates.

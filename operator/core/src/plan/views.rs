@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use standby_api::reasons::{EventReason, Phase};
-use standby_core::{Epoch, NodeId, View};
+use standby_core::{Epoch, Index, NodeId, View};
 
 use super::planner::Planner;
 use crate::assess::{ViewRecovery, standby_targets};
@@ -30,6 +30,10 @@ impl<'a> Planner<'a> {
         let timers = &self.ctx.tracker.timers;
         match situation.phase {
             Phase::Deleting | Phase::RecoveryBlocked => return,
+            // The view is an earlier cluster's.
+            Phase::Surveying | Phase::StartBlocked | Phase::AwaitingNodes => {
+                return self.plan.act(Action::WithdrawEndpoint, &situation.why);
+            }
             Phase::Recovering => return self.recover_view(Some(view)),
             Phase::Hibernating | Phase::Hibernated => return self.hibernate_primary(view),
             Phase::FailingOver => return self.promote(view),
@@ -71,7 +75,7 @@ impl<'a> Planner<'a> {
             Phase::Deleting | Phase::ViewUnknown => {}
             Phase::FirstView => self.record_first_view(),
             Phase::Recovering => self.recover_view(None),
-            Phase::Hibernating | Phase::Hibernated => {
+            Phase::Surveying | Phase::StartBlocked | Phase::Hibernating | Phase::Hibernated => {
                 self.plan.act(Action::WithdrawEndpoint, &situation.why);
             }
             phase => {
@@ -274,10 +278,18 @@ impl<'a> Planner<'a> {
                     .saturating_add(limits::RECOVERY_EPOCH_MARGIN),
             );
         }
+        let jump = situation
+            .start
+            .jump
+            .filter(|_| approval.is_some())
+            .unwrap_or_default();
+        next.epoch = next.epoch.max(jump.epoch);
+        let record =
+            |approval| data_loss::recovery_record(self.ctx, approval, &next, Index(jump.entries));
         let precondition = Precondition::Recovery {
             recorded: recorded.cloned(),
             recovery: recovery.clone(),
-            record: approval.map(|approval| data_loss::recovery_record(self.ctx, approval, &next)),
+            record: approval.map(record),
         };
         self.plan.emit(
             EventReason::ViewRecovered,

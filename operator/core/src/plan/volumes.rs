@@ -35,6 +35,10 @@ impl Planner<'_> {
         let Some(facts) = facts.filter(|facts| facts.holds_deleted_pvc()) else {
             return false;
         };
+        // A cluster that has yet to start keeps no volume that the user deletes or has not chosen.
+        if situation.start.is_undecided() || situation.start.needs_new_volumes() {
+            return false;
+        }
         situation.reason_to_keep_spare(facts).is_some()
             || (self.volume_may_be_needed(name) && !situation.unused_volumes.contains(name))
     }

@@ -43,10 +43,11 @@ impl Endpoint {
     }
 }
 
-/// A node as an endpoint, once for each address of its pod.
+/// A node as an endpoint, once for each address of its pod. A cluster that has yet to start has none,
+/// because its volumes may hold old data.
 #[must_use]
 pub fn endpoint_targets(observation: &Observation, name: &str) -> Vec<Target> {
-    let Some(pod) = observation.any_pod(name) else {
+    let Some(pod) = observation.any_pod(name).filter(|_| !observation.is_new()) else {
         return Vec::new();
     };
     let target = |address| Target {

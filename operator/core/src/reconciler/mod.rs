@@ -145,10 +145,14 @@ impl Reconciler {
         self.upgrade.soak = context.settings.rollout_soak;
         let before = self.spec.cluster().cloned();
         self.spec.load(resource, decode_error, context);
-        if let (Some(before), Some(after)) = (before, self.spec.cluster())
-            && before.inherited != after.inherited
-        {
-            self.invalidate_endpoints();
+        if let (Some(before), Some(after)) = (before, self.spec.cluster().cloned()) {
+            // What was known about the retained volumes says nothing about other ones.
+            if before.id != after.id {
+                self.tracker = Tracker::default();
+            }
+            if before.inherited != after.inherited {
+                self.invalidate_endpoints();
+            }
         }
         self.apply_admission();
     }
@@ -175,10 +179,11 @@ impl Reconciler {
     #[must_use]
     pub fn observation(
         &self,
-        cluster: ClusterFacts,
+        mut cluster: ClusterFacts,
         nodes: BTreeMap<String, NodeFacts>,
         wall: Timestamp,
     ) -> Observation {
+        cluster.start.has_inherited_view = !self.record.is_own;
         // The status preserves the losses if the view object was lost.
         let status = self.status.as_ref();
         let in_status = status.map_or(&[][..], |status| &status.data_loss);
@@ -230,14 +235,14 @@ impl Reconciler {
                 cluster,
                 observation,
                 plan,
-                tracker,
                 facts,
                 previous,
                 moment,
             };
             backups = self.backups.plan(inputs, status, problems);
         });
-        status.committed = tracker.committed_status(observation, &self.uid);
+        status.committed =
+            (tracker.committed_status(observation, &self.uid)).filter(|_| plan.has_own_views());
         self.report_rollout(round, &mut status, moment.wall);
         self.status = Some(status.clone());
         // Nothing is built from an invalid spec.

@@ -11,14 +11,14 @@ use super::api_call::{ApiFailure, FailureKind, Urgency};
 use super::endpoint::{CachedSlices, Endpoint, Publication, address_families};
 use super::messages::{Effect, Input, Report, Requeue, Step};
 use super::node_commands::NodeCommands;
-use super::record::{self, RecordError};
+use super::record::{self, RecordError, ViewRecord};
 use super::round::Round;
 use super::view_freshness::{self, ViewHints};
 use super::{Reconciler, limits};
 use crate::model::{Aspect, Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
-use crate::resources::view::is_left_over;
+use crate::resources::view::{is_left_over, was_recorded_for};
 use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Impact, Writer};
 
@@ -133,6 +133,7 @@ impl Reconciler {
         let cluster = self.spec.cluster().expect("a pass starts only with a spec");
         let object = object.filter(|object| !is_left_over(cluster, object));
         if let Some(object) = &object {
+            self.record.is_own |= was_recorded_for(cluster, object);
             self.recover_failover(object, moment);
             self.load_slow_moves(object);
         }
@@ -224,6 +225,13 @@ impl Reconciler {
         self.tracker.observe(&observation, now);
         let plan = plan(&observation, &mut self.tracker, now);
         self.spec.record_trials(&observation, &plan);
+        if self.spec.follow_start(&observation, &plan) {
+            self.effects.push(Effect::Wake);
+        }
+        // The losses and the level of an earlier cluster's view do not apply to new volumes.
+        if plan.start.needs_new_volumes() && observation.recorded == Recorded::Absent {
+            self.record = ViewRecord::default();
+        }
         let round = Arc::new(Round { observation, plan });
         self.effects.push(Effect::Planned(round.clone()));
         let commands = NodeCommands::from_round(&round, &self.tracker);
@@ -343,6 +351,7 @@ impl Reconciler {
             Ok(view) => view,
             Err(error) => return self.on_write_failed(error.into(), now),
         };
+        self.record.is_own = true;
         self.recorded = Recorded::View(view.clone());
         self.confirmed_at = Some(now);
         let why = round.plan.why.clone();
@@ -457,9 +466,7 @@ impl Reconciler {
     fn emit_spec_error(&mut self) {
         let error = self.spec.error();
         let event = error.map(|message| Event::new(EventReason::Invalid, message));
-        let refusal = self.spec.refusal();
-        let refusal = refusal.map(|message| Event::new(EventReason::RestoreFailed, message));
-        self.emit_all(&refusal.or(event));
+        self.emit_all(&event);
     }
 
     fn emit_all<'a>(&mut self, events: impl IntoIterator<Item = &'a Event>) {

@@ -67,6 +67,8 @@ pub struct ViewRecord {
     losses: Vec<DataLoss>,
     level: u32,
     closure: Option<Closure>,
+    /// A view is known to have been recorded for this resource.
+    pub(super) is_own: bool,
 }
 
 impl ViewRecord {

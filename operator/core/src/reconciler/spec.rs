@@ -1,16 +1,14 @@
 //! Chooses the spec to reconcile with. An invalid edit must never stop a failover.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use standby_api::{Deletion, StandbyCluster, names};
+use standby_api::{Deletion, StandbyCluster};
 use standby_core::ClusterId;
 
 use super::pod_specs::PodSpecs;
 use crate::assess::hibernation;
-use crate::model::{Action, Observation};
+use crate::model::{Action, Observation, Recorded, StartVerdict};
 use crate::plan::Plan;
-use crate::resources::pvc::bootstrap_hash;
 use crate::spec::requests::Requests;
 use crate::spec::sites::Role;
 use crate::spec::validate::{
@@ -23,12 +21,22 @@ pub struct SpecContext<'a> {
     pub settings: &'a Settings,
     /// Returns the cluster ID of the existing view or retained PVCs, if any.
     pub adopted_id: &'a dyn Fn() -> Option<ClusterId>,
-    /// Returns the PVCs that an earlier cluster has left, each with its annotation `standby.dev/bootstrap`.
-    pub retained_pvcs: &'a dyn Fn() -> BTreeMap<String, Option<String>>,
     /// Returns the highest serial number among the existing pods and PVCs.
     pub highest_serial: &'a dyn Fn() -> u32,
     /// Returns the other cluster that has the object names with this prefix, if any.
     pub name_conflict: &'a dyn Fn(&str) -> Option<String>,
+}
+
+/// Where the cluster ID comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Identity {
+    /// From the view or the PVCs, which may still be deleted, or else from the resource.
+    #[default]
+    Found,
+    /// From the resource, because the cluster starts on new volumes.
+    Own,
+    /// The cluster has started, and its ID never changes.
+    Fixed,
 }
 
 /// The last valid spec or, if none is known, the parts of an invalid one that failover needs.
@@ -45,8 +53,7 @@ pub struct ActiveSpec {
     error: Option<String>,
     /// Why `spec.hibernated` is not in effect.
     hibernation_refusal: Option<String>,
-    /// Why the cluster must not adopt the retained PVCs. It then has no spec in effect.
-    refusal: Option<String>,
+    identity: Identity,
 }
 
 impl ActiveSpec {
@@ -70,32 +77,20 @@ impl ActiveSpec {
         error.map(String::as_str)
     }
 
-    /// Why the cluster does not start on the retained PVCs, with the remedies.
-    #[must_use]
-    pub fn refusal(&self) -> Option<&str> {
-        self.refusal.as_deref()
-    }
-
     pub(super) fn load(
         &mut self,
         resource: &StandbyCluster,
         decode_error: Option<&str>,
         context: &SpecContext<'_>,
     ) {
-        if self.cluster.is_none() {
-            self.refusal = refuse_retained_pvcs(resource, context);
-            if self.refusal.is_some() {
-                return;
-            }
-        }
         self.undecodable = decode_error.is_some();
         if let Some(error) = decode_error {
             return self.fall_back(resource, error, context);
         }
-        // Once chosen, the cluster ID never changes.
-        let id = match &self.cluster {
-            Some(known) => Some(known.id.clone()),
-            None => (context.adopted_id)(),
+        let id = match (self.identity, &self.cluster) {
+            (Identity::Fixed, Some(known)) => Some(known.id.clone()),
+            (Identity::Own, _) => None,
+            _ => (context.adopted_id)(),
         };
         let validated = validate(resource, context.settings, id);
         match validated.and_then(|cluster| check_names(cluster, context)) {
@@ -109,6 +104,19 @@ impl ActiveSpec {
             }
             Err(error) => self.fall_back(resource, &error.to_string(), context),
         }
+    }
+
+    /// Takes the cluster ID that `plan` implies from the next load on. Returns whether that is another.
+    pub(super) fn follow_start(&mut self, observation: &Observation, plan: &Plan) -> bool {
+        self.identity = match &plan.start {
+            start if start.verdict == StartVerdict::Started => Identity::Fixed,
+            start if start.needs_new_volumes() && observation.recorded == Recorded::Absent => {
+                Identity::Own
+            }
+            _ => Identity::Found,
+        };
+        let cluster = &observation.cluster;
+        self.identity == Identity::Own && cluster.id.0 != cluster.start.uid && self.error.is_none()
     }
 
     pub(super) fn set_role(&mut self, role: Role) {
@@ -222,36 +230,6 @@ impl ActiveSpec {
     pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
         !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
     }
-}
-
-/// Refuses a new cluster whose retained PVCs did not begin with its `spec.bootstrap`.
-///
-/// This precedes the choice of the cluster ID and the creation of any object. So the cluster takes
-/// nothing from its predecessor, and deleting it again destroys nothing.
-fn refuse_retained_pvcs(resource: &StandbyCluster, context: &SpecContext<'_>) -> Option<String> {
-    let metadata = &resource.metadata;
-    let mut status = resource.status.iter();
-    let has_begun = status.any(|status| status.epoch.is_some() || !status.nodes.is_empty());
-    if has_begun || metadata.deletion_timestamp.is_some() {
-        return None;
-    }
-    let hash = bootstrap_hash(resource.spec.bootstrap.as_ref()?);
-    let mut pvcs = (context.retained_pvcs)();
-    pvcs.retain(|_, found| found.as_ref() != Some(&hash));
-    let (first, _) = pvcs.first_key_value()?;
-    let selection = format!(
-        "pvc -n {} -l {}={}",
-        metadata.namespace.as_ref()?,
-        names::LABEL_CLUSTER,
-        metadata.name.as_ref()?
-    );
-    Some(format!(
-        "PVC {first} holds the data of a deleted cluster, which is not known to have begun with this \
-         spec.bootstrap, so nothing was restored or started. Restore under another name; or start with \
-         the retained data: kubectl annotate {selection} --overwrite {}={hash}; or DESTROY that data, \
-         and restore: kubectl delete {selection}",
-        names::ANNOTATION_BOOTSTRAP
-    ))
 }
 
 fn requested_revocation(resource: &StandbyCluster) -> Option<String> {

@@ -1,7 +1,8 @@
-//! The pods that archive, verify, restore and mirror, with their `ServiceAccount` and
+//! The pods that archive, verify, survey, restore and mirror, with their `ServiceAccount` and
 //! `NetworkPolicy`. Only these pods get the keys to the store or the source; the nodes never do.
 
 mod command;
+mod start;
 
 use std::collections::BTreeMap;
 
@@ -14,14 +15,16 @@ use k8s_openapi::api::core::v1::{
 use k8s_openapi::api::networking::v1::{NetworkPolicy, NetworkPolicyEgressRule};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::json;
-use standby_api::backup::{Bootstrap, COMPONENT_BACKUP, Restore, Revisions, Store};
+use standby_api::backup::{COMPONENT_BACKUP, Store};
 use standby_api::migration::EtcdSource;
 use standby_api::{names, site};
+use standby_core::lineage::Origin;
 
 use self::command::Command;
+pub use self::start::{Retained, restore, restore_archive, source_survey, survey};
+pub(crate) use self::start::{is_own_name, latest_request};
 use super::meta::LABEL_COMPONENT;
 use super::{inherited, limits, meta, network_policy, pod, pvc, secret};
-use crate::limits::LEVEL_MIN;
 use crate::spec::backup::Archive;
 use crate::spec::last_healthy::Revision;
 use crate::spec::metadata::is_reserved;
@@ -31,8 +34,8 @@ use crate::spec::validate::ValidatedCluster;
 pub const CONTAINER: &str = "backup";
 /// The site as which the archiver subscribes to the feed. The dot keeps it apart from users' sites.
 pub const SITE: &str = "archiver.backup";
-/// Pod annotation: the UID of the PVC that a restore fills, or the time for which a verification
-/// was due.
+/// Pod annotation: the UID of the PVC that a restore fills, the time for which a verification was due,
+/// or the volumes that a survey was made for.
 pub const ANNOTATION_SUBJECT: &str = "standby.dev/subject";
 
 const NOMINAL_PROBE_SECONDS: i32 = 30;
@@ -47,6 +50,10 @@ pub enum Task {
     Archive,
     /// Restores the newest backups to a temporary volume and compares them.
     Verify,
+    /// Lists the archives under the cluster's name.
+    Survey,
+    /// Finds out what the source of `spec.bootstrap` holds.
+    SourceSurvey,
     /// Fills the first node's volume.
     Restore,
     /// Copies the writes of another etcd, and performs the cutover.
@@ -55,7 +62,14 @@ pub enum Task {
 
 impl Task {
     /// Every task.
-    pub const ALL: [Self; 4] = [Self::Archive, Self::Verify, Self::Restore, Self::Mirror];
+    pub const ALL: [Self; 6] = [
+        Self::Archive,
+        Self::Verify,
+        Self::Survey,
+        Self::SourceSurvey,
+        Self::Restore,
+        Self::Mirror,
+    ];
 
     /// The name of the pod. It ends in no number, so it is no node's.
     #[must_use]
@@ -63,6 +77,8 @@ impl Task {
         match self {
             Self::Archive => format!("{cluster}-backup"),
             Self::Verify => format!("{cluster}-verify"),
+            Self::Survey => format!("{cluster}-survey"),
+            Self::SourceSurvey => format!("{cluster}-source"),
             Self::Restore => format!("{cluster}-restore"),
             Self::Mirror => format!("{cluster}-mirror"),
         }
@@ -72,8 +88,9 @@ impl Task {
     #[must_use]
     pub fn account_name(self, cluster: &str) -> String {
         match self {
-            Self::Archive | Self::Verify => Self::Archive.pod_name(cluster),
-            Self::Restore | Self::Mirror => self.pod_name(cluster),
+            Self::Archive | Self::Verify | Self::Survey => Self::Archive.pod_name(cluster),
+            Self::Restore | Self::SourceSurvey => Self::Restore.pod_name(cluster),
+            Self::Mirror => self.pod_name(cluster),
         }
     }
 }
@@ -116,6 +133,7 @@ pub fn archiver(
     cluster: &ValidatedCluster,
     archive: &Archive,
     restored_from: Option<&str>,
+    origin: &Origin,
 ) -> TaskObjects {
     let mut command = Command::new("archive", cluster, &archive.store, &directory(cluster));
     command.flag("cluster-id", &cluster.id);
@@ -123,6 +141,7 @@ pub fn archiver(
     command.flag("retention", format!("{}s", archive.retention.as_secs()));
     command.switch("keep-verified", archive.verify.is_some());
     command.optional("restored-from", restored_from);
+    command.variable("STANDBY_ORIGIN", json!(origin));
     command.secret("tls", &secret::archiver_name(&cluster.name), false);
     command.secret("site", &site::site_secret_name(&cluster.name, SITE), false);
 
@@ -205,56 +224,6 @@ pub fn verification(
     )
 }
 
-/// Builds the pod that fills the first node's PVC, whose UID is `pvc_uid`. `None` if `bootstrap`
-/// names no source.
-#[must_use]
-pub fn restore(
-    cluster: &ValidatedCluster,
-    bootstrap: &Bootstrap,
-    pvc_uid: &str,
-) -> Option<TaskObjects> {
-    let (store, revisions, command) = if let Some(restore) = &bootstrap.restore {
-        let command = restore_command(cluster, restore);
-        (Some(&restore.store), restore.revisions, command)
-    } else if let Some(source) = &bootstrap.etcd {
-        let mut command = Command::on_etcd("restore", source);
-        command.switch("follow", source.follow);
-        command.switch("allow-missing-writes", source.allow_missing_writes);
-        command.switch("allow-missing-keys", source.allow_missing_keys);
-        command.optional("quota-backend-bytes", quota(cluster));
-        (None, source.effective_revisions(), command)
-    } else {
-        let snapshot = bootstrap.etcd_snapshot.as_ref()?;
-        let mut command = Command::new("restore", cluster, &snapshot.store, "");
-        command.flag("etcd-snapshot", &snapshot.path);
-        command.switch("skip-hash-check", snapshot.skip_hash_check);
-        command.require_encryption(&snapshot.store);
-        command.optional("quota-backend-bytes", quota(cluster));
-        (Some(&snapshot.store), snapshot.revisions, command)
-    };
-    Some(fill_first_node(cluster, command, store, revisions, pvc_uid))
-}
-
-/// Builds the pod that fills the first node's PVC from the cluster's own archive, if there is one.
-#[must_use]
-pub fn restore_if_present(
-    cluster: &ValidatedCluster,
-    archive: &Archive,
-    pvc_uid: &str,
-) -> TaskObjects {
-    let restore = Restore::new(archive.store.clone());
-    let mut command = restore_command(cluster, &restore);
-    command.switch("if-present", true);
-    let store = Some(&restore.store);
-    let mut objects = fill_first_node(cluster, command, store, restore.revisions, pvc_uid);
-    // The pod uses the archiver's account, because that is the one with access to this store.
-    if let (Some(account), Some(spec)) = (&mut objects.account, &mut objects.pod.spec) {
-        account.metadata.name = Some(Task::Archive.account_name(&cluster.name));
-        spec.service_account_name.clone_from(&account.metadata.name);
-    }
-    objects
-}
-
 /// Describes to the user where the backups of all clusters with this namespace and name are stored.
 #[must_use]
 pub fn location(cluster: &ValidatedCluster, store: &Store) -> String {
@@ -264,51 +233,6 @@ pub fn location(cluster: &ValidatedCluster, store: &Store) -> String {
         (None, Some(endpoint)) => format!("{url} at {endpoint}"),
         (None, None) => url,
     }
-}
-
-fn fill_first_node(
-    cluster: &ValidatedCluster,
-    mut command: Command,
-    store: Option<&Store>,
-    revisions: Revisions,
-    pvc_uid: &str,
-) -> TaskObjects {
-    let revisions = match revisions {
-        Revisions::Jump => "jump",
-        Revisions::Keep => "keep",
-    };
-    command.flag("revisions", revisions);
-    command.flag("name", first_node(cluster));
-    command.flag("cluster-id", &cluster.id);
-    // The pod may run again, and must then leave the data alone.
-    command.switch("if-empty", true);
-    command.data(pod::claim(first_node(cluster)));
-    if cluster.format_level > LEVEL_MIN {
-        command.variable("STANDBY_FORMAT_LEVEL", cluster.format_level);
-    }
-    let spec = pod_spec(cluster, command, "OnFailure");
-    objects(cluster, Task::Restore, store, spec, Some(pvc_uid))
-}
-
-fn quota(cluster: &ValidatedCluster) -> Option<&str> {
-    let options = &cluster.pod.interface_options;
-    let mut flags = options.flags.iter().chain(&options.optional_flags);
-    flags.find_map(|flag| flag.strip_prefix("--quota-backend-bytes="))
-}
-
-fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
-    let namespace = restore.namespace.as_ref().unwrap_or(&cluster.namespace);
-    let name = restore.name.as_ref().unwrap_or(&cluster.name);
-    let directory = format!("/{namespace}/{name}");
-    let mut command = Command::new("restore", cluster, &restore.store, &directory);
-    command.optional("source-cluster-id", restore.cluster_id.as_ref());
-    command.require_encryption(&restore.store);
-    command.optional("history", restore.history);
-    let target = restore.target.clone().unwrap_or_default();
-    command.optional("time", target.time);
-    command.optional("revision", target.revision);
-    command.optional("tid", target.tid);
-    command
 }
 
 /// Builds the policy that admits only the operator, unless the spec disables policies. A policy

@@ -13,6 +13,7 @@ pub mod inherited;
 pub mod limits;
 pub mod meta;
 pub mod network_policy;
+pub mod origin;
 pub mod pdb;
 pub mod pki;
 pub mod pod;

@@ -31,6 +31,14 @@ pub(crate) fn is_left_over(cluster: &ValidatedCluster, object: &StandbyView) -> 
         && finalizers.all(|finalizer| finalizer != names::FINALIZER_VIEW)
 }
 
+/// Whether `object` was created for this resource, and not merely adopted by it.
+pub(crate) fn was_recorded_for(cluster: &ValidatedCluster, object: &StandbyView) -> bool {
+    let mut owners = object.metadata.owner_references.iter().flatten();
+    let annotations = object.metadata.annotations.as_ref();
+    owners.any(|owner| owner.uid == cluster.uid)
+        && annotations.is_none_or(|all| !all.contains_key(names::ANNOTATION_ADOPTED))
+}
+
 /// Marks the view as the one that closes the site.
 pub fn set_closure(object: &mut StandbyView, closure: &Closure) {
     let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);

@@ -193,11 +193,13 @@ pub(super) fn check_history_capacity(observation: &Observation, new: usize) -> R
     Ok(())
 }
 
-/// The permanent record of an approved recovery that results in the view `next`.
+/// The permanent record of an approved recovery that results in the view `next`. Entries up to
+/// `at_least` count as lost.
 pub(crate) fn recovery_record(
     ctx: Context<'_>,
     approval: &RecoveryApproval,
     next: &View,
+    at_least: Index,
 ) -> DataLoss {
     let primary = ctx.observation.live(&next.primary);
     DataLoss {
@@ -205,7 +207,7 @@ pub(crate) fn recovery_record(
         node: next.primary.name.clone(),
         from: saturating_i64(primary.map_or(0, |report| report.last.index.0)),
         // What the unreachable nodes acknowledged is unknown. `loss_summary` adds a margin for it.
-        loses_up_to: Some(saturating_i64(highest_at_risk(ctx, next).0)),
+        loses_up_to: Some(saturating_i64(highest_at_risk(ctx, next).max(at_least).0)),
         by: approval.by.clone(),
         why: approval.why.clone(),
         time: Time(ctx.observation.wall),

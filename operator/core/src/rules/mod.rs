@@ -16,6 +16,7 @@ pub(crate) mod rollout;
 pub(crate) mod routes;
 pub(crate) mod site;
 pub(crate) mod slow_nodes;
+pub(crate) mod start;
 pub(crate) mod switchover;
 pub(crate) mod sync_standby;
 pub(crate) mod takeover_grace;

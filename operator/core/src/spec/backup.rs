@@ -27,23 +27,12 @@ pub struct Backups {
     pub archive: Option<Archive>,
     /// `spec.bootstrap`. It is kept even if invalid, so that the cluster never starts empty.
     pub bootstrap: Option<Box<Bootstrap>>,
-    /// `spec.backup.onCreate` is not `Empty`, and no `spec.bootstrap` overrides it. This is set even if
-    /// `spec.backup` is invalid, so that the cluster does not start empty.
-    pub restores_if_present: bool,
+    /// `spec.backup.onCreate`, if there is a `spec.backup`. It is set even if that is invalid, so that the
+    /// cluster does not start without its archives.
+    pub on_create: Option<OnCreate>,
 }
 
 impl Backups {
-    /// Whether a pod must look for the first node's data before any node starts.
-    #[must_use]
-    pub fn may_restore(&self) -> bool {
-        self.bootstrap.is_some() || self.restores_if_present
-    }
-
-    /// The archive that `backup.onCreate` restores from.
-    pub(crate) fn archive_to_restore(&self) -> Option<&Archive> {
-        self.archive.as_ref().filter(|_| self.restores_if_present)
-    }
-
     /// The etcd that the cluster follows until its cutover.
     #[must_use]
     pub fn followed(&self) -> Option<&EtcdSource> {
@@ -96,7 +85,6 @@ pub(super) fn validate(
     errors: &mut Vec<Invalid>,
 ) -> Backups {
     let mut checker = Checker { name, errors };
-    let restores = |backup: &Backup| backup.on_create != Some(OnCreate::Empty);
     if let Some(bootstrap) = &spec.bootstrap {
         checker.bootstrap(bootstrap, spec.interface);
     }
@@ -106,8 +94,8 @@ pub(super) fn validate(
             .as_ref()
             .and_then(|backup| checker.archive(backup)),
         bootstrap: spec.bootstrap.clone(),
-        restores_if_present: spec.bootstrap.is_none()
-            && spec.backup.as_deref().is_some_and(restores),
+        on_create: (spec.backup.as_ref())
+            .map(|backup| backup.on_create.unwrap_or(OnCreate::RestoreIfPresent)),
     }
 }
 

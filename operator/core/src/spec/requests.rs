@@ -2,6 +2,7 @@
 //! decided by the planner.
 
 mod site;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -9,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use standby_api::backup::{
-    ANNOTATION_BACKUP, ANNOTATION_EXPIRES_AT, ANNOTATION_VERIFY_BACKUP, REQUEST_LENGTH_MAX,
+    ANNOTATION_BACKUP, ANNOTATION_EXPIRES_AT, ANNOTATION_RESTORE_REQUEST, ANNOTATION_VERIFY_BACKUP,
+    REQUEST_LENGTH_MAX,
 };
 use standby_api::migration::{ANNOTATION_CUTOVER, CutoverRequest};
 use standby_api::names;
@@ -18,6 +20,7 @@ use standby_api::site::TokenError;
 use standby_core::{Epoch, Index};
 
 pub use self::site::{SiteApproval, SiteRequests};
+pub use self::start::{Candidate, StartChoice};
 
 /// A request of the form `<pod>@<epoch>`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,6 +89,9 @@ pub enum RequestError {
          finish-running, abort, cancel or force"
     )]
     Cutover,
+    /// The value is not a choice of what to start from.
+    #[error("it must be <candidate>@<cluster uid>, as in the commands of .status.options")]
+    StartFrom,
     /// The value is not a promotion token.
     #[error(transparent)]
     Token(#[from] TokenError),
@@ -160,6 +166,8 @@ pub struct Requests {
     pub revoke_certificates: Option<String>,
     /// A step of the move from the followed etcd.
     pub cutover: Option<CutoverRequest>,
+    /// What a new cluster starts from.
+    pub start_from: Option<StartChoice>,
     /// The requests that concern the site as a whole.
     pub site: SiteRequests,
     /// Every request annotation, including malformed ones, ordered by name.
@@ -180,7 +188,9 @@ impl Requests {
         let ours = annotations
             .iter()
             .filter(|(annotation, _)| annotation.starts_with(PREFIX))
-            .filter(|(annotation, _)| *annotation != ANNOTATION_EXPIRES_AT);
+            .filter(|(annotation, _)| {
+                ![ANNOTATION_EXPIRES_AT, ANNOTATION_RESTORE_REQUEST].contains(&annotation.as_str())
+            });
         for (annotation, value) in ours {
             let value = value.trim();
             // An empty value withdraws the request.
@@ -246,6 +256,9 @@ impl Requests {
             }
             ANNOTATION_CUTOVER => {
                 self.cutover = Some(CutoverRequest::parse(value).ok_or(RequestError::Cutover)?);
+            }
+            names::ANNOTATION_START_FROM => {
+                self.start_from = Some(StartChoice::parse(value).ok_or(RequestError::StartFrom)?);
             }
             _ => self.site.parse(annotation, value)?,
         }

@@ -49,7 +49,9 @@ fn says_more_than(problem: &Problem, phase: Phase) -> bool {
     match problem.impact {
         _ if phase.is_steady() => true,
         Aspect::Stall if problem.reason == Reason::ObjectRefused => !phase.is_stalled(),
-        Aspect::Stall => phase.has_stable_primary() || phase == Phase::AwaitingNodes,
+        Aspect::Stall => {
+            phase.has_stable_primary() || matches!(phase, Phase::Surveying | Phase::AwaitingNodes)
+        }
         Aspect::Restore => phase == Phase::AwaitingNodes,
         _ => false,
     }
@@ -134,6 +136,7 @@ fn obstacle(reason: Reason, phase: Phase) -> &'static str {
         Reason::UnsupportedImage | Reason::InterfaceMismatch => {
             "a node's image or volume does not suit this cluster"
         }
+        _ if phase == Phase::Surveying => "the search for earlier data does not finish",
         Reason::BackupReason(_) if phase == Phase::AwaitingNodes => "the restore failed",
         Reason::BackupReason(_) => "the mirror is stuck",
         Reason::Phase(_) => "writes have stopped",

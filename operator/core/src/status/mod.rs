@@ -34,7 +34,7 @@ use standby_api::{StandbyClusterStatus, names};
 pub(crate) use self::failovers::row as failover_row;
 use self::fields::{saturating_i32, saturating_i64, truncate_text};
 pub(crate) use self::inputs::Inputs;
-pub use self::internal_error::{after_internal_error, after_refusal};
+pub use self::internal_error::after_internal_error;
 pub use self::normalize::{differs, strip_numbers};
 pub(crate) use self::requests::stored_row;
 pub(crate) use crate::model::problem::{Aspect, Problems, State};
@@ -122,6 +122,10 @@ pub(crate) fn build(
         failovers: failovers::rows(inputs),
         ..Default::default()
     };
+    // These would show the next operator that the cluster has started, and pass for its own history.
+    if !plan.has_own_views() {
+        (status.epoch, status.data_loss) = (None, Vec::new());
+    }
     complete(&mut status, &mut problems);
     let (headline, why) = headline::headline(inputs, &problems, &unhealthy);
     (status.phase, status.why) = (Some(headline), Some(truncate_text(&why)));

@@ -62,6 +62,10 @@ fn causes(inputs: Inputs<'_>) -> impl Iterator<Item = (&String, String)> {
 /// The reason for `Stalled`, and the remedies that the message of `Available` lacks.
 fn remedies(inputs: Inputs<'_>, reason: Reason) -> (Reason, Vec<String>) {
     let observation = inputs.observation;
+    if inputs.plan.phase == Phase::Surveying {
+        let remedy = "correct what `kubectl describe pod` reports, or see .status.options";
+        return (reason, vec![remedy.to_owned()]);
+    }
     if inputs.plan.phase == Phase::AwaitingNodes {
         let remedy = "correct the spec, or what `kubectl describe pod` reports";
         return (Reason::NodesNotHealthy, vec![remedy.to_owned()]);

@@ -52,7 +52,7 @@ fn available(inputs: Inputs<'_>) -> State {
     let Inputs {
         observation, plan, ..
     } = inputs;
-    let Some(view) = observation.view() else {
+    let Some(view) = observation.view().filter(|_| plan.has_own_views()) else {
         return fails_by_phase(plan);
     };
     if primary_state_unknown(plan) {
@@ -103,7 +103,7 @@ fn is_wait_noticeable(inputs: Inputs<'_>, primary: &NodeReport) -> bool {
 
 /// `Safe`: losing the primary or its host now would lose no acknowledged write.
 fn safe(observation: &Observation, plan: &Plan) -> State {
-    let Some(view) = observation.view() else {
+    let Some(view) = observation.view().filter(|_| plan.has_own_views()) else {
         return fails_by_phase(plan);
     };
     let primary = &view.primary.name;
@@ -252,7 +252,8 @@ fn with_obstacle(inputs: Inputs<'_>, state: State, impact: Impact) -> State {
 fn ready_with_refusals(inputs: Inputs<'_>, ready: State) -> State {
     let lacks_nodes = matches!(
         ready.reason,
-        Reason::NodesNotHealthy | Reason::Phase(Phase::AwaitingNodes | Phase::Starting)
+        Reason::NodesNotHealthy
+            | Reason::Phase(Phase::Surveying | Phase::AwaitingNodes | Phase::Starting)
     );
     match refusals::of_nodes(inputs) {
         Some(refusal) if lacks_nodes => {

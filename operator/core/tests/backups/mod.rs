@@ -117,7 +117,6 @@ impl World {
         let context = SpecContext {
             settings: &settings(),
             adopted_id: &|| None,
-            retained_pvcs: &std::collections::BTreeMap::new,
             highest_serial: &|| 3,
             name_conflict: &|_| None,
         };
@@ -127,10 +126,8 @@ impl World {
         assert_eq!(reconciler.spec().error(), None);
         let desired = cluster_facts(reconciler.spec().cluster().expect("a spec"), &self.resource);
         let cluster = &mut self.observation.cluster;
-        (cluster.requests, cluster.bootstrap) = (desired.requests, desired.bootstrap);
-        if let Some(bootstrap) = &mut cluster.bootstrap {
-            bootstrap.restored_pvc = self.facts.restored_pvc();
-        }
+        (cluster.requests, cluster.start) = (desired.requests, desired.start);
+        cluster.start.observe(&self.facts.pods);
         self.facts.stored.clone_from(&self.resource.status);
         if let Some(report) = self.report.clone() {
             let at = moment.now;

@@ -1,12 +1,11 @@
-//! `backup.onCreate`: a new cluster starts empty only if its store was listed and has no archive.
+//! The survey of a new cluster's store: it starts empty only if that was listed and has no archive.
 
 use serde_json::{Value, json};
-use standby_api::backup::RestoreFallback;
 use standby_api::names::ANNOTATION_FENCE;
 use standby_api::reasons::EventReason;
 use standby_core::Position;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::{Action, ArchivedRange, NodeFacts, Recorded, TaskPod};
+use standby_operator_core::model::{Action, ArchivedRange, Recorded, TaskPod};
 use standby_operator_core::resources::backup::Task;
 
 use super::restore::{new_cluster_with, succeed};
@@ -19,28 +18,31 @@ fn spec() -> Value {
     json!({"backup": {"store": store()}})
 }
 
-/// The restore pod is listing the store.
-fn listing(spec: Value) -> World {
+/// The survey is listing the store.
+pub(super) fn listing(spec: Value) -> World {
     let mut world = new_cluster_with(spec);
     world.pass();
-    assert!(world.restore_arguments().contains("--if-present"));
+    assert!(world.arguments(Task::Survey).starts_with("survey "));
+    assert!(!world.starts_a_node());
     world
 }
 
 impl World {
-    fn find_no_archive(&mut self) {
-        self.exit(Task::Restore, 0, &json!({"reason": "NoArchive"}));
-        self.pod(Task::Restore).finished = true;
+    pub(super) fn find(&mut self, archives: &Value) {
+        let result = json!({"reason": "Surveyed", "survey": {"archives": archives}});
+        self.exit(Task::Survey, 0, &result);
+        self.pod(Task::Survey).finished = true;
+        self.pass();
     }
 
     fn edit(&mut self, spec: Value) {
         self.resource.spec = resource(spec).spec;
     }
 
-    /// The arguments of the restore pod that the last pass created.
-    fn restore_arguments(&self) -> String {
+    /// The arguments of the pod that the last pass created.
+    pub(super) fn arguments(&self, wanted: Task) -> String {
         let created = self.plan.actions.iter().find_map(|action| match action {
-            TaskAction::Create(Task::Restore, objects) => objects.pod.spec.clone(),
+            TaskAction::Create(task, objects) if *task == wanted => objects.pod.spec.clone(),
             _ => None,
         });
         let arguments = created.and_then(|spec| spec.containers[0].args.clone());
@@ -62,24 +64,28 @@ impl World {
         }
     }
 
-    fn records_a_view(&self) -> bool {
+    pub(super) fn records_a_view(&self) -> bool {
         let plan = self.observation.first_plan(self.moment.now);
         plan.view_to_record().is_some()
     }
 
     fn start(&mut self) {
-        let is_new = self.observation.node_of(1).pvc_created_for_cluster;
         self.observation = observed(Some(healthy_view()));
-        self.observation.node_of(1).pvc_created_for_cluster = is_new;
         self.pass();
         self.pass();
-        assert!(!self.has_pod(Task::Restore));
+        assert!(!self.has_pod(Task::Restore) && !self.has_pod(Task::Survey));
     }
 }
 
 #[test]
 fn pruned_cluster_is_restored_and_its_archiver_names_the_source() {
     let mut world = listing(spec());
+    world.find(&json!([{"id": "old"}]));
+    let arguments = world.arguments(Task::Restore);
+    assert!(
+        arguments.contains("--source-cluster-id=old --unless-in-use"),
+        "{arguments}"
+    );
     assert!(!world.starts_a_node());
     succeed(&mut world);
     assert!(world.starts_a_node());
@@ -95,20 +101,13 @@ fn pruned_cluster_is_restored_and_its_archiver_names_the_source() {
 }
 
 #[test]
-fn cluster_starts_empty_once_the_api_server_has_the_record() {
+fn cluster_starts_empty_if_the_store_has_no_archive() {
     let mut world = listing(spec());
-    world.find_no_archive();
-    for _ in 0..2 {
-        world.resource.status = None;
-        world.change_leader();
-        world.pass();
-        assert!(world.has_pod(Task::Restore) && !world.starts_a_node());
-    }
-    world.facts.pods.clear();
+    world.find(&json!([]));
+    assert_eq!(world.events(), [EventReason::NoArchive]);
     world.change_leader();
     world.pass();
     assert!(world.starts_a_node() && !world.has_pod(Task::Restore));
-    assert_eq!(world.events(), [EventReason::NoArchive]);
 
     world.start_empty_nodes();
     world.observation.annotate(ANNOTATION_FENCE, "db-1");
@@ -127,77 +126,68 @@ fn cluster_starts_empty_once_the_api_server_has_the_record() {
 #[test]
 fn no_failure_starts_the_cluster_empty() {
     for (code, reason) in [
-        (1, "WrongKey"),
         (1, "AccessDenied"),
-        (1, "ArchiveDamaged"),
         (1, "ArchiveNotFound"),
-        (1, "ArchiveAmbiguous"),
-        (1, "NoArchive"),
+        (0, "Surveyed"),
         (137, ""),
     ] {
         let mut world = listing(spec());
-        world.exit(Task::Restore, code, &json!({"reason": reason}));
+        world.exit(Task::Survey, code, &json!({"reason": reason}));
         world.pass();
-        world.pass();
-        assert_eq!(world.status.restore_fallback, None, "{reason}");
         assert!(!world.starts_a_node(), "{reason}");
+        world.assert_condition("Stalled", "True RestoreFailed");
         world.start_empty_nodes();
         assert!(!world.records_a_view(), "{reason}");
     }
 }
 
 #[test]
-fn empty_listing_counts_only_for_its_pvc_and_its_location() {
-    let changes: [fn(&mut World); 3] = [
-        |world| world.observation.pvc_of(1).uid = "new".into(),
+fn an_archive_that_cannot_be_restored_is_neither_skipped_nor_offered() {
+    let mut world = listing(spec());
+    world.find(&json!([{"id": "old", "problem": "no key k1"}]));
+    world.assert_condition(
+        "Stalled",
+        "True StartBlocked: the archive old cannot be restored: no key k1",
+    );
+    let commands = world
+        .status
+        .options
+        .iter()
+        .flat_map(|option| &option.command);
+    assert!(
+        commands
+            .map(|command| command.ends_with("='empty@c0ffee'"))
+            .eq([true])
+    );
+    world.annotate("standby.dev/start-from", "archive/old@c0ffee");
+    world.pass();
+    assert!(!world.has_pod(Task::Restore) && !world.starts_a_node());
+}
+
+#[test]
+fn empty_listing_counts_only_for_its_location() {
+    let changes: [fn(&mut World); 2] = [
         |world| world.resource.spec.backup.as_mut().unwrap().store.url = "s3://right".into(),
         |world| {
             let store = &mut world.resource.spec.backup.as_mut().unwrap().store;
             store.endpoint = Some("https://right.example.org".into());
         },
     ];
-    for (change, is_recorded) in changes
-        .iter()
-        .flat_map(|change| [(change, false), (change, true)])
-    {
+    for change in changes {
         let mut world = listing(spec());
-        world.find_no_archive();
-        if is_recorded {
-            world.pass();
-        }
+        world.find(&json!([]));
         change(&mut world);
         for _ in 0..2 {
             world.pass();
             assert!(!world.starts_a_node());
             assert_eq!(world.status.restore_fallback, None);
         }
-        assert!(world.restore_arguments().contains("--if-present"));
+        assert!(world.arguments(Task::Survey).contains("right"));
     }
 }
 
 #[test]
-fn bootstrap_wins() {
-    let backup = json!({"store": store(), "onCreate": "RestoreIfPresent"});
-    let restore = json!({"restore": {"store": store(), "target": {"revision": 7}}});
-    let etcd = json!({"etcd": {"endpoints": ["https://a:2379"]}});
-    for (bootstrap, flag) in [(restore, "--revision=7"), (etcd, "--etcd-endpoints")] {
-        let mut world = new_cluster_with(json!({"backup": backup, "bootstrap": bootstrap}));
-        // Release 0.9.0 has looked for an archive first, and found none.
-        let status = world.resource.status.insert(world.status.clone());
-        status.restore_fallback = Some(Box::new(RestoreFallback {
-            pvc_uid: "pvc-1".into(),
-            location: LOCATION.into(),
-        }));
-        world.pass();
-        let arguments = world.restore_arguments();
-        assert!(arguments.contains(flag), "{arguments}");
-        assert!(!arguments.contains("--if-present"), "{arguments}");
-        assert!(!world.starts_a_node());
-    }
-}
-
-#[test]
-fn restore_waits_for_the_last_uploads_of_the_deleted_cluster() {
+fn survey_waits_for_the_last_uploads_of_the_deleted_cluster() {
     let mut world = new_cluster_with(spec());
     let terminating = TaskPod {
         deleting: true,
@@ -205,40 +195,11 @@ fn restore_waits_for_the_last_uploads_of_the_deleted_cluster() {
     };
     world.facts.pods.insert(Task::Archive, terminating);
     world.pass();
-    assert!(!world.has_pod(Task::Restore));
+    assert!(!world.has_pod(Task::Survey));
     world.assert_condition("Restored", "False Restoring: waiting for pod db-backup");
     world.facts.pods.clear();
     world.pass();
-    assert!(world.has_pod(Task::Restore));
-}
-
-#[test]
-fn retained_volumes_win() {
-    let mut world = new_cluster_with(spec());
-    let adopted = NodeFacts {
-        pvc_created_for_cluster: false,
-        ..world.observation.node_of(1).clone()
-    };
-    world.observation.nodes.insert("db-2".into(), adopted);
-    world.pass();
-    assert!(world.starts_a_node() && !world.has_pod(Task::Restore));
-    world.assert_condition("Restored", "False NotRestored");
-    assert_eq!(world.events(), []);
-}
-
-#[test]
-fn only_retained_volume_counts_as_restored_only_if_the_pod_has_filled_it() {
-    for (index, condition) in [(None, "False NotRestored"), (Some(7), "True Restored")] {
-        let mut world = listing(spec());
-        world.observation.node_of(1).pvc_created_for_cluster = false;
-        let result = json!({"reason": "Restored", "index": index});
-        world.exit(Task::Restore, 0, &result);
-        world.pass();
-        world.assert_condition("Restored", condition);
-        assert!(world.starts_a_node());
-        world.start();
-        world.assert_condition("Restored", condition);
-    }
+    assert!(world.has_pod(Task::Survey));
 }
 
 #[test]
@@ -246,13 +207,14 @@ fn field_changes_nothing_in_a_running_cluster_and_removing_it_stops_a_restore() 
     let mut world = World::archiving(false);
     world.edit(spec());
     world.pass();
-    assert!(!world.has_pod(Task::Restore));
+    assert!(!world.has_pod(Task::Survey));
     assert_eq!(
         (world.condition("Restored"), world.events()),
         (String::new(), Vec::new())
     );
 
     let mut world = listing(spec());
+    world.find(&json!([{"id": "old"}]));
     world.edit(json!({"backup": {"store": store(), "onCreate": "Empty"}}));
     world.pass();
     assert!(!world.has_pod(Task::Restore));

@@ -1,6 +1,7 @@
 //! Validation of `spec.backup` and `spec.bootstrap`, and the objects that are built from them.
 
 use serde_json::{Value, json};
+use standby_core::lineage::Origin;
 use standby_operator_core::resources::backup::{self, TaskObjects};
 use standby_operator_core::resources::{network_policy, pod};
 use standby_operator_core::spec::validate::{ValidatedCluster, validate, validate_for_failover};
@@ -14,7 +15,7 @@ fn validated(spec: Value) -> ValidatedCluster {
 fn archiver(store: &Value) -> TaskObjects {
     let cluster = validated(json!({"backup": {"store": store}}));
     let archive = cluster.backups.archive.as_ref().expect("a backup");
-    backup::archiver(&cluster, archive, Some("old"))
+    backup::archiver(&cluster, archive, Some("old"), &Origin::default())
 }
 
 fn restore(bootstrap: &Value) -> TaskObjects {
@@ -244,7 +245,7 @@ fn only_an_explicit_false_lets_a_restore_read_unencrypted_objects() {
         let archive = cluster.backups.archive.as_ref().unwrap();
         for objects in [
             backup::verification(&cluster, archive, time(START), 1 << 30),
-            backup::restore_if_present(&cluster, archive, "pvc-1"),
+            backup::restore_archive(&cluster, archive, "old", true, "pvc-1"),
             restore(&json!({"restore": {"store": store}})),
             restore(&json!({"etcdSnapshot": {"store": store, "path": "etcd.db"}})),
         ] {
@@ -268,7 +269,7 @@ fn volume_is_mounted_in_every_pod_that_uses_the_store() {
         for objects in [
             archiver(&store),
             backup::verification(&cluster, archive, time(START), 1 << 30),
-            backup::restore_if_present(&cluster, archive, "pvc-1"),
+            backup::restore_archive(&cluster, archive, "old", true, "pvc-1"),
             restore(&json!({"restore": {"store": store}})),
         ] {
             let flags = format!("--url={expected} --volume-dir=/mnt/backups ");
@@ -286,7 +287,7 @@ fn restore_on_creation_uses_the_account_that_the_store_trusts() {
     let store = json!({"url": "s3://bucket", "workloadIdentity": {}});
     let cluster = validated(json!({"backup": {"store": store}}));
     let archive = cluster.backups.archive.as_ref().unwrap();
-    let objects = backup::restore_if_present(&cluster, archive, "pvc-1");
+    let objects = backup::restore_archive(&cluster, archive, "old", true, "pvc-1");
     assert_eq!(objects.account, archiver(&store).account);
     assert_eq!(
         json!(objects.pod)["spec"]["serviceAccountName"],
@@ -299,7 +300,7 @@ fn invalid_spec_still_forbids_an_empty_start() {
     let backup = json!({"store": store(), "onCreate": "RestoreIfPresent", "retention": "7"});
     let salvaged =
         validate_for_failover(&resource(json!({"backup": backup})), &settings(), None, 1);
-    assert!(salvaged.unwrap().backups.may_restore());
+    assert!(salvaged.unwrap().backups.on_create.is_some());
 }
 
 #[test]

@@ -97,19 +97,6 @@ fn no_restore_starts_while_the_view_is_unknown() {
 }
 
 #[test]
-fn adopted_volumes_are_kept_and_the_condition_says_so() {
-    let mut world = new_cluster();
-    let adopted = NodeFacts {
-        pvc_created_for_cluster: false,
-        ..world.observation.node_of(1).clone()
-    };
-    world.observation.nodes.insert("db-2".into(), adopted);
-    world.pass();
-    assert!(!world.has_pod(Task::Restore));
-    world.assert_condition("Restored", "False NotRestored");
-}
-
-#[test]
 fn exit_without_a_result_is_described() {
     let usage = "error: unrecognized subcommand 'restore'\n\nFor more, try '--help'.\n";
     for (cause, text, message) in [

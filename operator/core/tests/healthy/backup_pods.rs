@@ -28,8 +28,8 @@ impl BackupPods {
             let pod = sim.backups.pods.get(&task);
             pod.is_some_and(|pod| pod.running && wall.duration_since(pod.created_at) >= START_TIME)
         };
-        let [archives, verifies, restores] =
-            [Task::Archive, Task::Verify, Task::Restore].map(has_started);
+        let [archives, verifies, surveys, restores] =
+            [Task::Archive, Task::Verify, Task::Survey, Task::Restore].map(has_started);
         sim.backups.stored.clone_from(&sim.resource.status);
         // An operator that has just started has no session with the archiver yet.
         let is_connected = sim.operator.reconciler.spec().cluster().is_some();
@@ -38,11 +38,18 @@ impl BackupPods {
             self.bases.last_mut().expect("a base backup").verified = Some(wall);
             exit(sim, Task::Verify, &json!({"message": "it matches"}));
         }
-        if restores && self.has_earlier_archive {
+        if surveys {
+            let archives =
+                Vec::from_iter(self.has_earlier_archive.then(|| json!({"id": "earlier"})));
+            exit(
+                sim,
+                Task::Survey,
+                &json!({"survey": {"archives": archives}}),
+            );
+        }
+        if restores {
             sim.restore_volume("db-1");
             exit(sim, Task::Restore, &json!({"clusterId": "earlier"}));
-        } else if restores {
-            exit(sim, Task::Restore, &json!({"reason": "NoArchive"}));
         }
     }
 

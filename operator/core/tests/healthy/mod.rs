@@ -39,7 +39,7 @@ impl Healthy {
     fn new(sample: &str) -> Self {
         let sample: Value = serde_yaml::from_str(sample).expect("a manifest");
         let mut sim = Sim::with_spec(&sample["spec"], HOSTS.into());
-        sim.finishes_restores = false;
+        sim.finishes_surveys = false;
         sim.relay_hosts = Some(RelayHosts {
             desired: HOSTS.into(),
             ready: HOSTS.into(),

@@ -5,9 +5,12 @@ use standby_api::names;
 use standby_api::reasons::Phase;
 use standby_core::{ClusterId, Epoch, Index, Position, View};
 use standby_operator_core::model::{
-    Action, BootstrapFacts, Container, NodeFacts, Observation, Recorded,
+    Action, BootstrapRequest, Container, Exit, NodeFacts, Observation, Recorded, Source,
+    StartFacts, TaskPod,
 };
 use standby_operator_core::plan::Plan;
+use standby_operator_core::resources::backup::Task;
+use standby_operator_core::resources::origin::OriginRecord;
 
 use super::{Change, planned, steady_plan};
 use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, pod};
@@ -15,24 +18,42 @@ use crate::support::{ObservationExt, cluster_id, healthy_view, id, observed, pod
 /// The restore has filled the PVC of `db-1`, and all nodes report.
 fn restored() -> Observation {
     let mut observation = observed(None);
-    observation.cluster.bootstrap = Some(BootstrapFacts {
-        restored_pvc: Some("pvc-1".into()),
-        ..BootstrapFacts::default()
-    });
+    observation.cluster.start = request();
+    set_restored_pvc(&mut observation, Some("pvc-1"));
     observation.report_of(1).last = Position::new(Epoch(0), Index(10));
     observation.report_of(2).last = Position::START;
     observation.report_of(3).last = Position::START;
     observation
 }
 
-fn bootstrap(observation: &mut Observation) -> &mut BootstrapFacts {
-    observation.cluster.bootstrap.as_mut().expect("a bootstrap")
+fn request() -> StartFacts {
+    StartFacts {
+        uid: cluster_id().0,
+        is_new: true,
+        request: Some(BootstrapRequest {
+            key: "key".into(),
+            repeated_key: None,
+            released_key: "hash".into(),
+            source: Source::OtherArchive,
+            has_target: true,
+        }),
+        ..StartFacts::default()
+    }
+}
+
+fn set_restored_pvc(observation: &mut Observation, uid: Option<&str>) {
+    let pod = uid.map(|uid| TaskPod {
+        subject: Some(uid.to_owned()),
+        exit: Some(Exit::parse(0, "", "")),
+        ..TaskPod::default()
+    });
+    observation.cluster.start.pods = pod.map(|pod| (Task::Restore, pod)).into_iter().collect();
 }
 
 /// Only the PVC of `db-1` exists, and it is not filled.
 fn restoring() -> Observation {
     let mut observation = restored();
-    bootstrap(&mut observation).restored_pvc = None;
+    set_restored_pvc(&mut observation, None);
     let first = NodeFacts {
         pvc: observation.node_of(1).pvc.clone(),
         pvc_created_for_cluster: true,
@@ -52,9 +73,9 @@ fn changes(plan: &Plan) -> Vec<String> {
 fn first_node_starts_alone_and_only_on_a_filled_volume() {
     let mut observation = restoring();
     assert_eq!(changes(&planned(&observation)), [""; 0]);
-    bootstrap(&mut observation).restored_pvc = Some("an earlier PVC".into());
+    set_restored_pvc(&mut observation, Some("an earlier PVC"));
     assert_eq!(changes(&planned(&observation)), [""; 0]);
-    bootstrap(&mut observation).restored_pvc = Some("pvc-1".into());
+    set_restored_pvc(&mut observation, Some("pvc-1"));
     assert_eq!(changes(&planned(&observation)), ["create pod db-1"]);
 
     observation.nodes.clear();
@@ -68,8 +89,8 @@ fn first_node_starts_alone_and_only_on_a_filled_volume() {
 fn first_view_names_the_restored_node() {
     let mut observation = restored();
     // The node's report is proof enough, if the pod that restored it was deleted.
-    for restored_pvc in [Some("pvc-1".into()), None] {
-        bootstrap(&mut observation).restored_pvc = restored_pvc;
+    for restored_pvc in [Some("pvc-1"), None] {
+        set_restored_pvc(&mut observation, restored_pvc);
         let plan = planned(&observation);
         let (view, _) = plan.view_to_record().expect("a view");
         assert_eq!(view.primary, id(1));
@@ -91,7 +112,7 @@ fn no_empty_node_leads_the_first_view() {
         ),
         (
             |observation| {
-                bootstrap(observation).had_view = true;
+                observation.cluster.start.is_new = false;
                 observation.report_of(1).last = Position::START;
             },
             "so keep them",
@@ -129,7 +150,7 @@ fn volume_that_is_replaced_before_the_first_view_is_filled_again() {
 #[test]
 fn empty_nodes_do_not_take_over_if_the_restored_one_is_lost_after_the_first_view() {
     let mut observation = observed(Some(View::first(cluster_id(), id(1))));
-    observation.cluster.bootstrap = Some(BootstrapFacts::default());
+    observation.cluster.start = request();
     observation.nodes.remove("db-1");
     let plan = steady_plan(&observation);
     assert!(plan.view_to_record().is_none(), "{plan}");
@@ -143,11 +164,10 @@ fn empty_nodes_do_not_take_over_if_the_restored_one_is_lost_after_the_first_view
 
 #[test]
 fn cluster_that_may_have_newer_data_replaces_the_first_node_as_usual() {
-    let cases: [Change; 4] = [
+    let cases: [Change; 3] = [
         |observation| observation.recorded = Recorded::View(healthy_view()),
-        |observation| bootstrap(observation).had_view = true,
+        |observation| observation.cluster.start.is_new = false,
         |observation| observation.report_of(2).view = Some(healthy_view()),
-        |observation| observation.node_of(2).pvc_created_for_cluster = false,
     ];
     for change in cases {
         let mut observation = restored();
@@ -169,21 +189,6 @@ fn pod_that_a_backup_tool_may_be_filling_is_not_deleted() {
 }
 
 #[test]
-fn cluster_without_an_archive_starts_empty_on_adopted_volumes() {
-    let mut observation = restored();
-    observation.report_of(1).last = Position::START;
-    (1..=3).for_each(|serial| observation.node_of(serial).pvc_created_for_cluster = false);
-    *bootstrap(&mut observation) = BootstrapFacts {
-        fallback_pvc: Some("pvc-1".into()),
-        ..BootstrapFacts::default()
-    };
-    let plan = steady_plan(&observation);
-    assert!(plan.view_to_record().is_some(), "{plan}");
-    bootstrap(&mut observation).had_view = true;
-    assert!(steady_plan(&observation).view_to_record().is_none());
-}
-
-#[test]
 fn lifted_protection_applies_to_the_volume_that_is_being_filled() {
     let mut observation = restoring();
     (observation.cluster.protected, observation.pvc_of(1).owned) = (true, false);
@@ -193,21 +198,36 @@ fn lifted_protection_applies_to_the_volume_that_is_being_filled() {
 }
 
 #[test]
-fn pvcs_of_an_earlier_release_get_the_hash_once_the_cluster_has_started() {
-    let hash = Some("hash".to_owned());
-    let mut unstarted = restored();
-    bootstrap(&mut unstarted).hash.clone_from(&hash);
-    assert_eq!(changes(&planned(&unstarted)), [""; 0]);
-
+fn pvcs_of_an_earlier_release_get_their_record_also_during_a_deletion() {
     let mut observation = observed(Some(healthy_view()));
-    observation.cluster.bootstrap = unstarted.cluster.bootstrap;
-    observation.pvc_of(1).bootstrap = hash;
+    observation.cluster.start = request();
     observation.pvc_of(2).cluster_id = Some(ClusterId("another".into()));
+    observation.pvc_of(3).cluster_id = Some(cluster_id());
     for deleting in [false, true] {
         observation.cluster.deleting = deleting;
-        let changes = changes(&planned(&observation));
-        assert_eq!(changes, ["record the bootstrap of PVC db-3"]);
+        let plan = planned(&observation);
+        assert_eq!(changes(&plan), ["record the origin of PVC db-3"]);
+        assert_eq!(plan.start.record.unwrap().origin.bootstraps, ["key"]);
     }
+}
+
+#[test]
+fn a_restore_that_the_user_has_abandoned_loses_its_volume() {
+    let mut observation = restoring();
+    observation.pvc_of(1).cluster_id = Some(cluster_id());
+    assert_eq!(
+        changes(&planned(&observation)),
+        ["record the origin of PVC db-1"]
+    );
+    let record = planned(&observation).start.record.unwrap();
+    let pvc_uid = "pvc-1".to_owned();
+    observation.pvc_of(1).record = Some(OriginRecord { pvc_uid, ..record });
+    assert_eq!(changes(&planned(&observation)), [""; 0]);
+    observation.annotate(names::ANNOTATION_START_FROM, "empty@c0ffee");
+    assert_eq!(changes(&planned(&observation)), ["delete PVC db-1"]);
+    // Without the decision, the record is that of a cluster that has started.
+    observation.pvc_of(1).record.as_mut().unwrap().decision = None;
+    assert!(!changes(&planned(&observation)).contains(&"delete PVC db-1".to_owned()));
 }
 
 #[test]

@@ -11,12 +11,16 @@ fn option<'a>(sim: &'a Sim, action: &str) -> Option<&'a OptionStatus> {
     options.find(|option| option.action == action)
 }
 
-/// Does what a backup tool does that restores the resource, its view and its status, but no volume.
-fn restore_objects(sim: &mut Sim) {
+fn lose_volumes(sim: &mut Sim) {
     sim.pods.clear();
     sim.pvcs.values_mut().for_each(|pvc| pvc.volume = None);
-    sim.resource.metadata.uid = Some("restored".into());
     sim.restart_operator();
+}
+
+/// Does what a backup tool does that restores the resource, its view and its status, but no volume.
+fn restore_objects(sim: &mut Sim) {
+    lose_volumes(sim);
+    sim.resource.metadata.uid = Some("restored".into());
 }
 
 #[test]
@@ -56,9 +60,9 @@ fn with_backups() -> Sim {
 }
 
 #[test]
-fn objects_without_volumes_are_offered_their_backup_first() {
+fn a_cluster_without_volumes_is_offered_its_backup_first() {
     let mut sim = with_backups();
-    restore_objects(&mut sim);
+    lose_volumes(&mut sim);
     sim.settle();
     let status = sim.status();
     let first = status
@@ -84,7 +88,7 @@ fn objects_without_volumes_are_offered_their_backup_first() {
 #[test]
 fn no_deletion_is_advised_while_a_volume_may_have_data() {
     let mut sim = with_backups();
-    restore_objects(&mut sim);
+    lose_volumes(&mut sim);
     sim.partitioned.insert("db-3".into());
     sim.settle_in(Phase::FailoverBlocked);
     let cost = &option(&sim, "restore").unwrap().cost;

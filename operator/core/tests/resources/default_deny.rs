@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use standby_core::lineage::Origin;
 use standby_operator_core::resources::group::group_objects;
 use standby_operator_core::resources::network_policy::network_policy;
 use standby_operator_core::resources::{backup, pod, relay};
@@ -55,7 +56,7 @@ impl Network {
         let pods = nodes.into_iter().chain([
             (
                 "archiver",
-                json!(backup::archiver(cluster, archive, None).pod),
+                json!(backup::archiver(cluster, archive, None, &Origin::default()).pod),
             ),
             ("verify", json!(verify.pod)),
             ("restore", json!(restore.pod)),

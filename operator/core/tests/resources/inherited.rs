@@ -2,6 +2,7 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
+use standby_core::lineage::Origin;
 use standby_operator_core::resources::inherited::{self, Existing};
 use standby_operator_core::resources::{backup, meta, pod, pvc, relay};
 use standby_operator_core::spec::validate::{ValidatedCluster, validate_for_failover};
@@ -84,7 +85,7 @@ fn no_hash_changes_and_templates_have_the_metadata() {
     let labeled = inheriting(&json!({"labels": {"team": "shop"}, "annotations": {"a": "b"}}));
     assert_eq!(pod::built_from(&plain), pod::built_from(&labeled));
     let archive = plain.backups.archive.as_ref().unwrap();
-    let archiver = |cluster| backup::archiver(cluster, archive, None);
+    let archiver = |cluster| backup::archiver(cluster, archive, None, &Origin::default());
     assert_eq!(archiver(&plain), archiver(&labeled));
 
     let verifier =
@@ -113,7 +114,12 @@ fn part_of_is_accepted_everywhere_and_reaches_the_archiver() {
         "relay": {"podTemplate": {"metadata": metadata}},
         "backup": {"store": {"url": "s3://backups", "credentialsSecret": {"name": "keys"}}},
     }));
-    let archiver = backup::archiver(&cluster, cluster.backups.archive.as_ref().unwrap(), None);
+    let archiver = backup::archiver(
+        &cluster,
+        cluster.backups.archive.as_ref().unwrap(),
+        None,
+        &Origin::default(),
+    );
     assert_eq!(json!(archiver.pod)["metadata"]["labels"][PART_OF], "shop");
 }
 

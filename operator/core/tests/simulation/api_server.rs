@@ -3,8 +3,9 @@
 use std::mem;
 use std::sync::Arc;
 
-use standby_api::check_change;
 use standby_api::reasons::EventReason;
+use standby_api::{check_change, names};
+use standby_core::lineage::Survey;
 use standby_operator_core::backup::TaskAction;
 use standby_operator_core::model::{Action, Event, Exit, PlannedAction, TaskPod};
 use standby_operator_core::reconciler::background::{Batch, CachedObjects, WriteError};
@@ -12,6 +13,7 @@ use standby_operator_core::reconciler::fleet::admit;
 use standby_operator_core::reconciler::{Effect, Input, Round, ViewHints, ViewWrite};
 use standby_operator_core::resources::backup::{ANNOTATION_SUBJECT, Task};
 use standby_operator_core::resources::pod::{built_from, pod, resource_quota};
+use standby_operator_core::resources::pvc::volume_claim;
 use standby_operator_core::spec::last_healthy::Revision;
 use standby_operator_core::spec::references::Reference;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -19,7 +21,6 @@ use standby_operator_core::tracker::{Impact, Writer};
 
 use super::operator::{Environment, Operator, Services};
 use super::{Pod, Pvc, STEP_MS, Sim, capacity};
-use crate::support::cluster_id;
 
 const REFUSAL: &str = "a policy refuses the image";
 
@@ -45,7 +46,10 @@ impl Environment for Sim {
             }
             Effect::Observe => {
                 let slices = Services::default().slices();
-                let observation = self.observe();
+                let observation = match self.read_objects() {
+                    Some(nodes) => self.observe_with(nodes),
+                    None => self.observe(),
+                };
                 self.remember_reports(&observation);
                 return Some(Input::Observed(Box::new(observation), slices));
             }
@@ -115,8 +119,12 @@ impl Sim {
     }
 
     fn prepare_pass(&mut self) -> Input {
+        // The operator asks only until the cluster has started, and building the objects takes time.
+        let has_spec = self.operator.reconciler.spec().cluster().is_some();
+        let is_partial = self.operator.reconciler.spec().is_partial();
+        let is_asked = !has_spec || is_partial || self.status().epoch.is_none();
+        let adopted_id = is_asked.then(|| self.adopted_id()).flatten();
         let operator = &mut self.operator;
-        let adopted_id = (!self.pvcs.is_empty()).then(cluster_id);
         operator.load_spec(&self.resource, None, adopted_id.as_ref());
         if !self.allows_invalid_spec {
             assert_eq!(operator.reconciler.spec().error(), None, "{}", self.text);
@@ -136,7 +144,7 @@ impl Sim {
 
     fn run_background(&mut self, round: &Round, actions: Vec<PlannedAction>) {
         let moment = self.operator.moment();
-        if self.backups.pods.contains_key(&Task::Restore) {
+        if self.backups.pods.keys().any(|task| is_for_start(*task)) {
             self.backups.stored.clone_from(&self.resource.status);
         }
         let schedule = self.operator.reconciler.schedule_background(
@@ -256,7 +264,20 @@ impl Sim {
                     self.pods.remove(node);
                 }
             }
-            Action::DeletePvc { node, uid, .. } => {
+            Action::DiscardView(view) => {
+                assert_eq!(self.recorded().as_ref(), Some(view));
+                self.view = None;
+            }
+            Action::RecordPvcOrigin { node, record } => {
+                let pvc = self.pvc_mut(node);
+                assert_eq!(pvc.uid, record.pvc_uid);
+                let annotations = pvc.metadata.annotations.get_or_insert_default();
+                annotations.insert(
+                    names::ANNOTATION_ORIGIN.into(),
+                    serde_json::json!(record).to_string(),
+                );
+            }
+            Action::DeletePvc { node, uid, .. } | Action::DiscardPvc { node, uid } => {
                 assert_eq!(self.pvcs[node].uid, *uid);
                 self.delete_pvc(node);
             }
@@ -301,6 +322,7 @@ impl Sim {
             created_at: Some(self.operator.moment().wall),
             hosts_at_creation: self.eligible_hosts(node),
             never_promoted: spec.never_promoted,
+            metadata: volume_claim(self.spec(), node, bytes).metadata,
             ..Pvc::default()
         };
         self.pvcs.entry(node.to_owned()).or_insert(pvc);
@@ -333,6 +355,7 @@ impl Sim {
         let spec = pod(cluster, node).spec.expect("a pod spec");
         Pod {
             image: cluster.pod.image.clone(),
+            cluster: cluster.id.0.clone(),
             memory_limit: capacity::memory_limit(&spec),
             etcd_quota: capacity::flag_bytes(&spec, "--quota-backend-bytes="),
             tenant_quota: capacity::flag_bytes(&spec, "--tenant-quota-bytes="),
@@ -394,11 +417,10 @@ impl Sim {
                 TaskAction::Create(task, objects) => {
                     let annotations = objects.pod.metadata.annotations.as_ref();
                     let subject = annotations.and_then(|all| all.get(ANNOTATION_SUBJECT));
-                    let is_used = self.volume("db-1").is_some_and(|it| it.adopted.is_some());
-                    let has_ended = *task == Task::Restore && self.finishes_restores;
+                    let has_ended = *task == Task::Survey && self.finishes_surveys;
                     let exit = has_ended.then(|| Exit {
                         succeeded: true,
-                        reason: if is_used { "Restored" } else { "NoArchive" }.to_owned(),
+                        survey: Some(Survey::default()),
                         ..Exit::default()
                     });
                     let pod = TaskPod {
@@ -411,16 +433,24 @@ impl Sim {
                         ..TaskPod::default()
                     };
                     self.backups.pods.insert(*task, pod);
+                    if self.first_seen.is_some() {
+                        self.task_pods.insert(*task, objects.pod.clone());
+                    }
                     let spec = objects.pod.spec.as_ref().expect("a pod spec");
                     self.archiver_image.clone_from(&spec.containers[0].image);
                 }
                 TaskAction::Delete { task, .. } => {
                     self.backups.pods.remove(task);
-                    self.pod_deletions += u32::from(*task != Task::Restore);
+                    self.task_pods.remove(task);
+                    self.pod_deletions += u32::from(!is_for_start(*task));
                 }
             }
         }
     }
+}
+
+fn is_for_start(task: Task) -> bool {
+    matches!(task, Task::Survey | Task::SourceSurvey | Task::Restore)
 }
 
 fn has_dry_run(action: &Action) -> bool {

@@ -98,6 +98,7 @@ impl Sim {
     pub fn recreate_cluster(&mut self) {
         self.pods.clear();
         self.backups.pods.clear();
+        self.task_pods.clear();
         self.started.clear();
         self.pvcs.retain(|_, pvc| !pvc.owned);
         self.view = None;

@@ -20,6 +20,8 @@ impl Sim {
             let is_approved = approval.is_some_and(|approval| {
                 approval.node == next.primary.name && approval.epoch + 1 == next.epoch.0
             });
+            let is_approved =
+                is_approved || (precondition.is_recovery() && self.first_seen.is_some());
             if let Some(recorded) = self
                 .recorded()
                 .filter(|_| !cluster.sites.is_used() && !is_approved)
@@ -105,6 +107,7 @@ impl Sim {
                 && cluster.wanted.contains(node)
                 && is_running(node)
                 && !self.is_subscriber(node)
+                && !self.is_discarded(node)
                 && !self.disk(node).is_some_and(|disk| disk.refused)
             {
                 disrupted.insert(node);
@@ -156,7 +159,18 @@ impl Sim {
     fn is_discarded(&self, name: &str) -> bool {
         let annotations = self.resource.metadata.annotations.as_ref();
         let request = annotations.and_then(|all| all.get("standby.dev/discard-volumes"));
-        (request.zip(self.id(name))).is_some_and(|(request, id)| request.contains(&id.to_string()))
+        let choice = annotations.and_then(|all| all.get("standby.dev/start-from"));
+        let is_replaced = choice.is_some_and(|choice| {
+            let is_retained =
+                (self.pvcs.get(name)).is_some_and(|pvc| pvc.created_for != self.uid());
+            let is_for_volumes = choice.starts_with("volumes@");
+            choice.ends_with(self.uid())
+                && self.status().epoch.is_none()
+                && is_retained != is_for_volumes
+        });
+        is_replaced
+            || (request.zip(self.id(name)))
+                .is_some_and(|(request, id)| request.contains(&id.to_string()))
     }
 
     /// Checks the PVCs that the plan deletes, and the deleted PVCs whose last pod it deletes.
@@ -177,6 +191,16 @@ impl Sim {
                     );
                     self.pvc_deletions.push(format!("{node}: {}", planned.why));
                     destroyed.push(node);
+                }
+                Action::DiscardPvc { node, .. } => {
+                    let has_run = self
+                        .volume(node)
+                        .is_some_and(|volume| volume.adopted.is_some());
+                    assert!(
+                        self.is_discarded(node) || !has_run,
+                        "{node} is discarded unasked:\n{plan}\n{}",
+                        self.text
+                    );
                 }
                 Action::DeletePod { node, .. }
                     if self.pvcs.get(node).is_some_and(|pvc| pvc.deleting) =>

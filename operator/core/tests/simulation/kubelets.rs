@@ -1,14 +1,13 @@
 //! The simulated scheduler, kubelets and volume provisioner.
 
 use standby_api::SpreadPolicy;
-use standby_core::texts::CANNOT_CONVERT;
 use standby_core::{Epoch, FOREIGN_VOLUME_MESSAGE, Index, Position};
 use standby_operator_core::model::NodeRole;
 use standby_operator_core::resources::pod::requires_host_spread;
 
 use super::state::Process;
 use super::{Host, Pod, Sim, Volume, Write};
-use crate::support::{cluster_id, streaming};
+use crate::support::streaming;
 
 /// The number of steps that a terminating primary waits for a successor.
 const SWITCHOVER_STEPS: u32 = 6;
@@ -203,14 +202,9 @@ impl Sim {
 
     /// The container's last words, if it has exited because it cannot open its volume.
     pub(super) fn volume_refusal(&self, name: &str) -> Option<String> {
-        let pod = &self.pods[name];
-        pod.last_run?;
-        if self.volume(name)?.cluster != cluster_id().0 {
-            return Some(format!(
-                "--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee"
-            ));
-        }
-        (self.unconvertible.get(name) == Some(&pod.image)).then(|| CANNOT_CONVERT.to_owned())
+        self.pods[name].last_run?;
+        (self.volume(name)?.cluster != self.pods[name].cluster)
+            .then(|| format!("--cluster-id: {FOREIGN_VOLUME_MESSAGE} another, not c0ffee"))
     }
 
     fn start(&mut self, name: &str, host: String) {
@@ -219,7 +213,8 @@ impl Sim {
             self.pvc_mut(name).pending_resize = None;
         }
         if self.volume(name).is_none() {
-            self.provision(name, run, self.local_volumes.then(|| host.clone()));
+            let cluster = self.pods[name].cluster.clone();
+            self.provision(name, run, cluster, self.local_volumes.then(|| host.clone()));
         }
         let pod = self.pods.get_mut(name).expect("the pod exists");
         let mut process = Process {
@@ -238,10 +233,10 @@ impl Sim {
         }
     }
 
-    fn provision(&mut self, name: &str, number: u32, host: Option<String>) {
+    fn provision(&mut self, name: &str, number: u32, cluster: String, host: Option<String>) {
         let id = format!("{number:016x}");
         let volume = Volume {
-            cluster: cluster_id().0,
+            cluster,
             host,
             ..Volume::default()
         };
@@ -252,7 +247,7 @@ impl Sim {
     /// Gives the node's PVC a volume with data, as the pod of a restore does.
     pub fn restore_volume(&mut self, name: &str) {
         let run = self.next_number();
-        self.provision(name, run, None);
+        self.provision(name, run, self.spec().id.0.clone(), None);
         let position = Position::new(Epoch(0), Index(1));
         self.volume_mut(name).log = vec![Write { position, run }];
     }

@@ -10,7 +10,8 @@
 //!    rules, but replicate instantly. A primary whose [`capacity`] is used up refuses the write, and a
 //!    follower whose disk is full does not acknowledge it.
 //!
-//! The operator sees only its [`observation`] of this state. Every plan is checked against the
+//! The operator sees only its [`observation`] of this state, or the [`objects`] that stand for it.
+//! Every plan is checked against the
 //! [`invariants`], which read the state itself, and is added to the [`transcript`]. The [`feed`] connects two
 //! simulations as sites.
 //!
@@ -24,6 +25,7 @@ mod inputs;
 mod invariants;
 mod kubelets;
 mod nodes;
+mod objects;
 mod observation;
 pub mod operator;
 mod state;
@@ -32,6 +34,7 @@ mod transcript;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::Pod as TaskObject;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 use standby_api::reasons::Phase;
@@ -39,14 +42,17 @@ use standby_api::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
 use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};
+use standby_operator_core::observe::FirstSeen;
 use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
+use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::users::Users;
 use standby_operator_core::spec::validate::ValidatedCluster;
 
 pub use self::capacity::{MIB, ResourceQuota, Store};
+pub use self::objects::container_status;
 use self::operator::{Operator, resource, valid_spec};
 pub use self::state::{Host, Pod, Pvc, Volume, Write, WriteCounts};
 
@@ -92,6 +98,10 @@ pub struct Sim {
     /// What the operator last sent to the archiver.
     pub archiver: Option<ArchiverConfig>,
     pub backups: BackupFacts,
+    /// The pods that archive, survey and restore, as the operator has created them.
+    pub task_pods: BTreeMap<Task, TaskObject>,
+    /// Set if the operator derives its facts from Kubernetes objects, which is slower.
+    pub first_seen: Option<FirstSeen>,
     /// The status of the relay's `DaemonSet`.
     pub relay_hosts: Option<RelayHosts>,
     /// The source of UIDs, volume IDs and run numbers.
@@ -129,8 +139,6 @@ pub struct Sim {
     pub quotas: Vec<ResourceQuota>,
     /// The highest memory limit that fits a host, for the hosts that are short of memory.
     pub host_memory: BTreeMap<String, u64>,
-    /// The nodes with tables, each with the image that lacks the space to convert them.
-    pub unconvertible: BTreeMap<String, String>,
     /// Whether other pods have taken the CPU of all hosts, so that no further pod is scheduled.
     pub hosts_lack_cpu: bool,
     /// How long a host takes to pull an image for the first time.
@@ -145,8 +153,8 @@ pub struct Sim {
     pub refuses_expansion: bool,
     /// Whether the primary uses up its CPU limit.
     pub is_throttled: bool,
-    /// Whether a restore ends at once: it leaves a used volume alone, and otherwise finds no archive.
-    pub finishes_restores: bool,
+    /// Whether a survey ends at once, and finds no archive.
+    pub finishes_surveys: bool,
     /// Whether the test means to submit a spec that the operator rejects.
     pub allows_invalid_spec: bool,
 
@@ -217,6 +225,8 @@ impl Sim {
             archiver_image: None,
             archiver: None,
             backups: BackupFacts::default(),
+            task_pods: BTreeMap::new(),
+            first_seen: None,
             relay_hosts: None,
             counter: 0,
             broken: BTreeSet::new(),
@@ -235,7 +245,6 @@ impl Sim {
             store: Store::default(),
             quotas: Vec::new(),
             host_memory: BTreeMap::new(),
-            unconvertible: BTreeMap::new(),
             hosts_lack_cpu: false,
             pull_ms: 0,
             pulled: BTreeSet::new(),
@@ -243,7 +252,7 @@ impl Sim {
             expands_offline: false,
             refuses_expansion: false,
             is_throttled: false,
-            finishes_restores: true,
+            finishes_surveys: true,
             allows_invalid_spec: false,
             acknowledged: Vec::new(),
             users: None,

@@ -15,6 +15,19 @@ use crate::support::{self as fixtures, SILENT};
 
 impl Sim {
     pub fn observe(&self) -> Observation {
+        let mut nodes = BTreeMap::new();
+        for name in self.pvcs.keys().chain(self.pods.keys()) {
+            let entry = nodes.entry(name.clone());
+            entry.or_insert_with(|| self.node_facts(name));
+        }
+        self.observe_with(nodes)
+    }
+
+    /// Completes the facts that the operator has derived from the objects of the `nodes`.
+    pub(super) fn observe_with(&self, mut nodes: BTreeMap<String, NodeFacts>) -> Observation {
+        for (name, facts) in &mut nodes {
+            self.add_stream(name, facts);
+        }
         let mut cluster = cluster_facts(self.spec(), &self.resource);
         let groups = cluster.groups.iter_mut().map(|group| &mut group.desired);
         for desired in groups.chain([&mut cluster.desired]) {
@@ -24,14 +37,7 @@ impl Sim {
         if let Some(relay) = &mut cluster.relay {
             relay.hosts = self.relay_hosts;
         }
-        if let Some(bootstrap) = &mut cluster.bootstrap {
-            bootstrap.restored_pvc = self.backups.restored_pvc();
-        }
-        let mut nodes = BTreeMap::new();
-        for name in self.pvcs.keys().chain(self.pods.keys()) {
-            let entry = nodes.entry(name.clone());
-            entry.or_insert_with(|| self.node_facts(name));
-        }
+        cluster.start.observe(&self.backups.pods);
         let wall = self.operator.moment().wall;
         let mut observation = self.operator.reconciler.observation(cluster, nodes, wall);
         self.balance
@@ -50,30 +56,33 @@ impl Sim {
         let pod = self.pods.get(name);
         let pvc = self.pvcs.get(name);
         let host = pod.and_then(|pod| pod.host.as_ref());
-        let report = self.report(name);
-        let last_report = self.last_reports.get(name);
-        let last_report =
-            last_report.filter(|report| pod.is_some_and(|pod| pod.uid == report.pod_uid));
-        let mut facts = NodeFacts {
+        NodeFacts {
             pod: pod.map(|pod| self.pod_facts(name, pod)),
             pvc: pvc.map(|pvc| self.pvc_facts(name, pvc)),
             pvc_created_for_cluster: pvc.is_some_and(|pvc| pvc.created_for == self.spec().uid),
             never_promoted: self.is_subscriber(name),
-            held: None,
             host: self.host_facts(host),
-            stream: match (&report, host) {
-                (Some(_), _) => Stream::Alive,
-                (None, Some(_)) => Stream::Lost(Loss::Refused),
-                (None, None) => Stream::None,
-            },
-            report: report.or_else(|| last_report.cloned()),
+            ..NodeFacts::default()
+        }
+    }
+
+    fn add_stream(&self, name: &str, facts: &mut NodeFacts) {
+        let pod = self.pods.get(name);
+        let report = self.report(name);
+        let last_report = self.last_reports.get(name);
+        let last_report =
+            last_report.filter(|report| pod.is_some_and(|pod| pod.uid == report.pod_uid));
+        facts.stream = match (&report, pod.and_then(|pod| pod.host.as_ref())) {
+            (Some(_), _) => Stream::Alive,
+            (None, Some(_)) => Stream::Lost(Loss::Refused),
+            (None, None) => Stream::None,
         };
+        facts.report = report.or_else(|| last_report.cloned());
         // A group is far away, so its partition also cuts its hosts off from the API server.
         if facts.never_promoted && self.partitioned.contains(name) {
             facts.stream = SILENT;
             facts.host = HostFacts::NotReady(Micros(0));
         }
-        facts
     }
 
     fn host_facts(&self, host: Option<&String>) -> HostFacts {
@@ -230,7 +239,6 @@ impl Sim {
             },
             storage: StorageReport {
                 data_bytes: disk.used_bytes + self.store.data,
-                awaits_conversion: self.unconvertible.contains_key(name),
                 quota_used_percent: match pod.etcd_quota {
                     Some(_) => 0,
                     None => u32::try_from(self.store.data * 100 / self.quota_bytes(name)).ok()?,
@@ -246,6 +254,7 @@ impl Sim {
                 }),
                 ..StorageReport::default()
             },
+            last_write_ms: Some(1_000 * index.0),
             level_max: 5,
             feed: process.feed.clone(),
             node: node.clone(),

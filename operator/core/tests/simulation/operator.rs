@@ -1,7 +1,5 @@
 //! The real reconciler with its settings and clock, and the loop that executes its effects.
 
-use std::collections::BTreeMap;
-
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Service;
 use serde_json::{Value, json};
@@ -71,8 +69,6 @@ pub struct Operator {
     pub taken_prefix: Option<&'static str>,
     /// The highest serial number among the existing pods and PVCs.
     pub highest_serial: u32,
-    /// The PVCs of an earlier cluster, with their annotation `standby.dev/bootstrap`.
-    pub retained_pvcs: BTreeMap<String, Option<String>>,
 }
 
 impl Default for Operator {
@@ -83,7 +79,6 @@ impl Default for Operator {
             now: Micros::from_millis(100_000),
             taken_prefix: None,
             highest_serial: 3,
-            retained_pvcs: BTreeMap::new(),
         }
     }
 }
@@ -112,7 +107,6 @@ impl Operator {
         let context = SpecContext {
             settings: &self.settings,
             adopted_id: &|| adopted_id.cloned(),
-            retained_pvcs: &|| self.retained_pvcs.clone(),
             highest_serial: &|| self.highest_serial,
             name_conflict: &|prefix| (self.taken_prefix == Some(prefix)).then(|| prefix.to_owned()),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PodSpec;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use standby_core::{Epoch, Micros, NodeId, Position, View};
 use standby_operator_core::model::{FeedReport, ScrubReport};
 use standby_operator_core::reconciler::FeedConfig;
@@ -17,6 +18,8 @@ pub struct Pod {
     pub ip: String,
     pub host: Option<String>,
     pub image: String,
+    /// The cluster ID that its node is started with.
+    pub cluster: String,
     pub spec: Arc<PodSpec>,
     /// The limits in that spec, in bytes.
     pub memory_limit: Option<u64>,
@@ -99,6 +102,8 @@ pub struct Pvc {
     pub created_at: Option<Timestamp>,
     pub hosts_at_creation: Option<usize>,
     pub never_promoted: bool,
+    /// The labels and annotations that the operator has given it.
+    pub metadata: ObjectMeta,
 }
 
 /// The contents of a volume.

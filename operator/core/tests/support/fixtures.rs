@@ -9,7 +9,7 @@ use standby_core::detect::{Loss, Thresholds};
 use standby_operator_core::model::{
     Action, BalanceFacts, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Pressure, PrimaryLink,
-    PvcFacts, Recorded, ScrubFinding, ScrubReport, StorageReport, Stream,
+    PvcFacts, Recorded, ScrubFinding, ScrubReport, StartFacts, StorageReport, Stream,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -53,7 +53,7 @@ pub fn cluster_facts() -> ClusterFacts {
         hibernated: false,
         had_view: false,
         is_archived: false,
-        bootstrap: None,
+        start: StartFacts::default(),
         relay: None,
         groups: Vec::new(),
         sites: Sites::default(),

@@ -3,6 +3,7 @@
 mod files;
 mod fixtures;
 mod groups;
+pub mod seeds;
 mod snapshot;
 
 pub use files::manual_sections;

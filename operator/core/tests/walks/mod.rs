@@ -30,10 +30,9 @@ pub mod walk;
 mod walker;
 
 use std::collections::BTreeSet;
-use std::num::NonZero;
-use std::{env, panic, thread};
 
 use self::walk::Walk;
+use crate::support::seeds::{chosen_seeds, in_parallel, parse_seeds, silence_worker_panics};
 
 const DEFAULT_SEEDS: &str = "0..3200";
 /// A plain `cargo test` is unoptimized, so it plays only a sample of those seeds.
@@ -44,13 +43,11 @@ const DEFAULT_STRIDE: usize = if cfg!(feature = "system-tests") {
 };
 /// Shrinking plays a walk dozens of times.
 const SHRUNK_MAX: usize = 5;
-/// The name of the threads whose panics are reported as failures.
-const WALKER_THREAD: &str = "walker";
 
 #[test]
 fn every_walk_passes_the_checks() {
-    silence_walker_panics();
-    let seeds = chosen_seeds();
+    silence_worker_panics();
+    let seeds = chosen_seeds("WALK_SEEDS", DEFAULT_SEEDS, DEFAULT_STRIDE);
     let failures = in_parallel(&seeds, |seed| {
         let failure = walker::play(&Walk::generate(*seed)).err()?;
         Some((*seed, failure))
@@ -95,52 +92,4 @@ fn the_default_walks_start_with_every_pair_of_a_fault_and_a_change() {
             }
         }
     }
-}
-
-fn chosen_seeds() -> Vec<u64> {
-    if let Ok(seeds) = env::var("WALK_SEEDS") {
-        return parse_seeds(&seeds);
-    }
-    let seeds = parse_seeds(DEFAULT_SEEDS).into_iter();
-    seeds.step_by(DEFAULT_STRIDE).collect()
-}
-
-fn parse_seeds(text: &str) -> Vec<u64> {
-    let number = |text: &str| text.parse::<u64>().expect("WALK_SEEDS has numbers");
-    let range = |part: &str| match part.split_once("..") {
-        Some((from, to)) => number(from)..number(to),
-        None => number(part)..number(part) + 1,
-    };
-    let seeds: Vec<u64> = text.split(',').flat_map(range).collect();
-    assert!(!seeds.is_empty(), "WALK_SEEDS selects nothing");
-    seeds
-}
-
-/// Like `filter_map`, on all cores.
-fn in_parallel<T: Sync, R: Send>(items: &[T], run: impl Fn(&T) -> Option<R> + Sync) -> Vec<R> {
-    let threads = thread::available_parallelism().map_or(1, NonZero::get);
-    let run = &run;
-    thread::scope(|scope| {
-        let spawn = |chunk| {
-            let builder = thread::Builder::new().name(WALKER_THREAD.into());
-            let work = move || <[T]>::iter(chunk).filter_map(run).collect::<Vec<_>>();
-            builder.spawn_scoped(scope, work).expect("a thread")
-        };
-        let chunks = items.chunks(items.len().div_ceil(threads).max(1));
-        let workers: Vec<_> = chunks.map(spawn).collect();
-        let results = workers.into_iter().map(thread::ScopedJoinHandle::join);
-        results
-            .flat_map(|result| result.expect("only the simulation panics"))
-            .collect()
-    })
-}
-
-/// The simulation's invariants panic with a whole transcript, which shrinking would print again and again.
-fn silence_walker_panics() {
-    let default = panic::take_hook();
-    panic::set_hook(Box::new(move |info| {
-        if thread::current().name() != Some(WALKER_THREAD) {
-            default(info);
-        }
-    }));
 }

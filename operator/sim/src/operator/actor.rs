@@ -138,7 +138,6 @@ impl Actor {
                 ..Settings::default()
             },
             adopted_id: &|| None,
-            retained_pvcs: &std::collections::BTreeMap::new,
             highest_serial: &|| 0,
             name_conflict: &|_| None,
         };

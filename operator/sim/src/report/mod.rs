@@ -40,7 +40,7 @@ fn required_exits(phase: Phase) -> Option<&'static [Phase]> {
         Hibernating => &[Hibernated, Starting],
         Hibernated => &[Starting, AwaitingNodes],
         Deleting => &[],
-        Replica | Demoting | PromotingSite | Superseded => return None,
+        Surveying | StartBlocked | Replica | Demoting | PromotingSite | Superseded => return None,
     })
 }
 
@@ -339,7 +339,9 @@ fn action_name(action: &Action) -> &'static str {
         Action::DeletePvc { .. } => "DeleteClaim",
         Action::ExpandPvc { .. } => "GrowClaim",
         Action::OwnPvc { .. } => "OwnClaim",
-        Action::RecordPvcBootstrap { .. } => "RecordPvcBootstrap",
+        Action::RecordPvcOrigin { .. } => "RecordPvcOrigin",
+        Action::DiscardPvc { .. } => "DiscardPvc",
+        Action::DiscardView(_) => "DiscardView",
         Action::RecordPvcClass { .. } => "RecordPvcClass",
         Action::LabelPod { .. } => "LabelPod",
         Action::RetainPvcs { .. } => "RetainClaims",

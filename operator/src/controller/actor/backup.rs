@@ -56,9 +56,7 @@ impl Actor {
         work.facts.pods = pods;
         work.facts.report = work.archiver.as_ref().and_then(TaskStream::report);
         work.facts.mirror = work.mirror.as_ref().and_then(TaskStream::report);
-        if let Some(bootstrap) = &mut facts.bootstrap {
-            bootstrap.restored_pvc = work.facts.restored_pvc();
-        }
+        facts.start.observe(&work.facts.pods);
     }
 
     /// The session with `pod` while it runs. That is `current`, unless the pod has changed.

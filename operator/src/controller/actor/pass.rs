@@ -13,13 +13,12 @@ use standby_operator_core::reconciler::{
 };
 use standby_operator_core::resources::endpoint_slice::Family;
 use standby_operator_core::spec::validate::ValidatedCluster;
-use standby_operator_core::status::after_refusal;
 
 use super::events::api_failure;
 use super::{Actor, Done, telemetry};
-use crate::controller::apply::{StepError, endpoints, pki, status, view};
+use crate::controller::apply::{StepError, endpoints, pki, view};
 use crate::k8s::cache::InvalidCluster;
-use crate::k8s::call::{BACKGROUND, ENDPOINT, FAILOVER, TAKEOVER};
+use crate::k8s::call::{ENDPOINT, FAILOVER, TAKEOVER};
 use crate::nodes::stream::NodeStream;
 
 impl Actor {
@@ -29,7 +28,6 @@ impl Actor {
         cached: Result<StandbyCluster, Box<InvalidCluster>>,
     ) -> Requeue {
         let resource = self.load_spec(cached);
-        self.report_refusal(&resource).await;
         self.written.forget_overwritten_status(&resource);
         self.request_slot();
         let mut input = match self.load_identity(&resource).await {
@@ -68,18 +66,6 @@ impl Actor {
                 Effect::Requeue(requeue) => return requeue,
                 other => unreachable!("{other:?} does not continue the pass"),
             };
-        }
-    }
-
-    /// Writes the status of a cluster that refuses its retained PVCs, because no plan will.
-    async fn report_refusal(&self, resource: &StandbyCluster) {
-        let Some(refusal) = self.reconciler.spec().refusal() else {
-            return;
-        };
-        let refused = after_refusal(resource, refusal, self.context.clock.moment().wall);
-        // An unchanged status is written too, which keeps the metrics of a new leader complete.
-        if let Err(error) = status::write(&self.context, &self.key, &refused, BACKGROUND).await {
-            telemetry::step_failed(&self.context.metrics, "status", &error);
         }
     }
 
@@ -157,11 +143,6 @@ impl Actor {
                 let pvcs = caches.pvcs(key);
                 caches.with_view(key, |view| {
                     observe::adopted_id(view, &pvcs, &key.name, &uid)
-                })
-            },
-            retained_pvcs: &|| {
-                caches.with_view(key, |view| {
-                    observe::retained_pvcs(view, &caches.objects(key, &uid))
                 })
             },
             highest_serial: &|| observe::highest_serial(&caches.objects(key, &uid)),

@@ -126,35 +126,6 @@ async fn expired_certificate_of_the_user_reaches_the_status_and_the_metrics_even
     }
 }
 
-#[tokio::test]
-async fn restore_over_retained_pvcs_only_writes_its_refusal() {
-    let watches = mock_client(|_, uri, _| {
-        let mut pvc = labeled("db");
-        pvc["metadata"]["name"] = json!("db-3");
-        pvc["metadata"]["namespace"] = json!("shop");
-        let items = Vec::from_iter(uri.contains("/persistentvolumeclaims").then_some(pvc));
-        let list = json!({"metadata": {"resourceVersion": "1"}, "items": items});
-        (!uri.contains("watch=")).then_some((200, list))
-    });
-    let stop = CancellationToken::new();
-    let caches = Caches::start(&watches, &[], ViewWatermarks::default(), &stop);
-    caches.ready(&Readiness::default()).await;
-    let (context, mut server) = context_with(caches);
-    let mut resource = resource();
-    let bootstrap = json!({"etcd": {"endpoints": ["https://a:2379"]}});
-    resource.spec.bootstrap = serde_json::from_value(bootstrap).expect("a bootstrap");
-    let mut actor = Actor::new(context.into(), key());
-    let pass = tokio::spawn(async move {
-        actor.run_pass(Ok(resource)).await;
-        actor
-    });
-    let (_, written) = serve(&mut server, 404, failure(404, "NotFound")).await;
-    let why = written["status"]["why"].as_str().expect("a status");
-    assert!(why.starts_with("PVC db-3 holds the data"), "{why}");
-    let actor = pass.await.expect("task finishes");
-    assert_eq!(actor.reconciler.spec().cluster(), None);
-}
-
 /// The future lives as long as its cluster, so its size is paid for every cluster.
 #[tokio::test]
 async fn idle_future_holds_no_copy_of_the_actor() {

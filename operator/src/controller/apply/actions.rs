@@ -24,7 +24,9 @@ use tracing::{info, warn};
 use super::objects::{Object, apply_own, create, delete, ignore_gone, merge, read, read_metadata};
 use super::pki::ApplyOutcome;
 use super::services::apply_service;
-use super::{StepError, feed, finalizers, inherit, pki, pods, storage, user_objects, view};
+use super::{
+    StepError, discard, feed, finalizers, inherit, pki, pods, storage, user_objects, view,
+};
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
 use crate::key::Key;
@@ -174,10 +176,14 @@ async fn execute(
             create(context, cluster, node, &pvc).await?;
         }
         Action::OwnPvc { node } => set_pvc_owner(context, cluster, node, true).await?,
-        Action::RecordPvcBootstrap { node } => {
-            let metadata = json!({"annotations": pvc::bootstrap_annotation(cluster)});
+        Action::RecordPvcOrigin { node, record } => {
+            let annotations = json!({names::ANNOTATION_ORIGIN: json!(record).to_string()});
+            // The UID keeps the record off a successor of the PVC.
+            let metadata = json!({"uid": record.pvc_uid, "annotations": annotations});
             patch_pvc_metadata(context, cluster, node, "annotate", metadata).await?;
         }
+        Action::DiscardPvc { node, uid } => discard::pvc(context, cluster, node, uid).await?,
+        Action::DiscardView(planned) => discard::view(context, cluster, planned).await?,
         Action::RecordPvcClass { node } => {
             let metadata = json!({"annotations": pvc::class_annotation(cluster.for_node(node))});
             patch_pvc_metadata(context, cluster, node, "annotate", metadata).await?;

@@ -28,7 +28,8 @@ pub async fn orphan(
             own::<Pod>(context, cluster, name, metadata).await
         }
         Orphan::View { uid } => {
-            own::<StandbyView>(context, cluster, &cluster.name, json!({"uid": uid})).await
+            let metadata = json!({"uid": uid, "annotations": {names::ANNOTATION_ADOPTED: "true"}});
+            own::<StandbyView>(context, cluster, &cluster.name, metadata).await
         }
     }
 }

@@ -123,8 +123,8 @@ async fn remove_unused(
                 let named = identity.service_account_name.as_ref();
                 named.is_none_or(|name| *name == task.account_name(&cluster.name))
             }),
-        Task::Verify | Task::Mirror => true,
-        Task::Restore => false,
+        Task::Verify | Task::Survey | Task::Mirror => true,
+        Task::SourceSurvey | Task::Restore => false,
     };
     if !keeps_account {
         let name = task.account_name(&cluster.name);

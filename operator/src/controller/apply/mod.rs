@@ -6,6 +6,7 @@ pub mod actions;
 pub mod adopt;
 mod authority;
 pub mod backup;
+mod discard;
 pub mod endpoints;
 pub mod feed;
 pub mod finalizers;

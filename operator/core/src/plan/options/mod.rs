@@ -5,6 +5,7 @@ mod blocked_scale_down;
 mod failover;
 mod option;
 mod recovery;
+mod start;
 
 use standby_api::names;
 use standby_api::reasons::Phase;
@@ -20,6 +21,9 @@ pub(super) fn manual_options(ctx: Context<'_>, situation: &Situation) -> Vec<Man
     let mut options = blocked_scale_down::capacity_options(ctx, situation);
     options.extend(failover::diverged_replica_options(observation, situation));
     match (situation.phase, observation.view()) {
+        (Phase::Surveying | Phase::StartBlocked, _) => {
+            options = start::start_options(ctx, &situation.start);
+        }
         (Phase::RecoveryBlocked, _) => {
             options.extend(recovery::recovery_options(observation, situation));
         }

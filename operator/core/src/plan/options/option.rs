@@ -25,6 +25,8 @@ pub enum ManualAction {
     AddNode,
     /// Discard a node's volume so that it resyncs.
     Resync,
+    /// Choose what a new cluster starts from.
+    Start,
     /// Approve a forced promotion.
     AcceptDataLoss,
     /// Approve recovering a lost view without every node.
@@ -43,6 +45,7 @@ impl ManualAction {
             Self::FreeCapacity => "makeRoom",
             Self::AddNode => "add",
             Self::Resync => "refill",
+            Self::Start => "start",
             Self::AcceptDataLoss => "acceptDataLoss",
             Self::AcceptRecovery => "acceptRecovery",
         }

@@ -20,6 +20,11 @@ pub(super) fn url(store: &Store, directory: &str) -> String {
     format!("{scheme}://{}{directory}", path.trim_end_matches('/'))
 }
 
+/// Keeps the kubelet from expanding `$(NAME)` in a user's text.
+fn literal(value: impl Display) -> String {
+    value.to_string().replace('$', "$$")
+}
+
 #[derive(Default)]
 pub(super) struct Command {
     pub arguments: Vec<String>,
@@ -93,9 +98,7 @@ impl Command {
     }
 
     pub(super) fn flag(&mut self, name: &str, value: impl Display) {
-        // The kubelet would expand `$(NAME)` in a user's text.
-        let value = value.to_string().replace('$', "$$");
-        self.arguments.push(format!("--{name}={value}"));
+        self.arguments.push(format!("--{name}={}", literal(value)));
     }
 
     pub(super) fn optional(&mut self, name: &str, value: Option<impl Display>) {
@@ -110,7 +113,7 @@ impl Command {
 
     /// Passes a setting as a variable, which an older image ignores. It would refuse an unknown flag.
     pub(super) fn variable(&mut self, name: &str, value: impl Display) {
-        self.variables.push(pod::variable(name, value.to_string()));
+        self.variables.push(pod::variable(name, literal(value)));
     }
 
     /// Passes `requireEncryption` if it is set. The node derives its default from the keys.
@@ -137,6 +140,11 @@ impl Command {
     /// Mounts the volume that a restore or verification writes to. Both end with a result.
     pub(super) fn data(&mut self, volume: Volume) {
         self.mount("data", limits::DATA_DIR.to_owned(), volume);
+        self.report_result();
+    }
+
+    /// Makes the result the container's termination message.
+    pub(super) fn report_result(&mut self) {
         self.flag("termination-log", "/dev/termination-log");
     }
 

@@ -13,7 +13,8 @@ use standby_model::views::cluster_id;
 use standby_operator_core::model::{
     Action, BalanceFacts, ClusterFacts, Container, DesiredResources, FeedReport, HostFacts,
     LinkState, NodeFacts, NodeReport, NodeRole, Observation, Peer, PodFacts, Precondition,
-    Pressure, PrimaryLink, PvcFacts, Recorded, StorageReport, Stream, WriteStall, check_record,
+    Pressure, PrimaryLink, PvcFacts, Recorded, StartFacts, StorageReport, Stream, WriteStall,
+    check_record,
 };
 use standby_operator_core::plan::{Plan, plan};
 use standby_operator_core::spec::policy::Policy;
@@ -44,7 +45,7 @@ fn cluster(available: bool) -> ClusterFacts {
         deleting: false,
         hibernated: false,
         is_archived: false,
-        bootstrap: None,
+        start: StartFacts::default(),
         relay: None,
         had_view: true,
         groups: Vec::new(),

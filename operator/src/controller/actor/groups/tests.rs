@@ -29,7 +29,6 @@ fn actor_with_rejected_group() -> (Actor, Round) {
     let spec_context = SpecContext {
         settings: &settings(),
         adopted_id: &|| None,
-        retained_pvcs: &std::collections::BTreeMap::new,
         highest_serial: &|| 0,
         name_conflict: &|_| None,
     };

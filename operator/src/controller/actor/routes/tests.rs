@@ -27,7 +27,6 @@ fn new_actor(existing: &[(&str, Value)]) -> (Actor, Round, Store) {
     let spec_context = SpecContext {
         settings: &settings(),
         adopted_id: &|| None,
-        retained_pvcs: &std::collections::BTreeMap::new,
         highest_serial: &|| 0,
         name_conflict: &|_| None,
     };

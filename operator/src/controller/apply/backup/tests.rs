@@ -1,6 +1,8 @@
 use serde_json::json;
 use standby_operator_core::spec::validate::validate;
 
+use standby_core::lineage::Origin;
+
 use super::*;
 use crate::test_support::{context, names_in, serve, settings, storing_context};
 
@@ -19,7 +21,12 @@ async fn volume_of_another_clusters_node_is_refused_as_a_store() {
     let pvc = json!({"metadata": {"labels": {names::LABEL_INSTANCE: "other-1"}}});
     let (context, store) = storing_context(&[("persistentvolumeclaims/other-1", pvc)]);
     let cluster = cluster_on("other-1");
-    let archiver = backup::archiver(&cluster, cluster.backups.archive.as_ref().unwrap(), None);
+    let archiver = backup::archiver(
+        &cluster,
+        cluster.backups.archive.as_ref().unwrap(),
+        None,
+        &Origin::default(),
+    );
     let refused = start(&context, &cluster, Task::Archive, &archiver).await;
     assert!(matches!(refused, Err(StepError::NodeVolume { .. })));
     assert_eq!(names_in(&store), ["persistentvolumeclaims/other-1"]);
