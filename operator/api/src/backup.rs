@@ -36,6 +36,8 @@ pub const CONDITION_EARLIER_ARCHIVE: &str = "EarlierArchive";
 pub const ANNOTATION_BACKUP: &str = "standby.dev/backup";
 /// Request, any new text: verify the newest base backup now.
 pub const ANNOTATION_VERIFY_BACKUP: &str = "standby.dev/verify-backup";
+/// Annotation, any new text: carry out `spec.bootstrap` although an earlier cluster of this name has done so.
+pub const ANNOTATION_RESTORE_REQUEST: &str = "standby.dev/restore-request";
 /// Maximum length of those requests.
 pub const REQUEST_LENGTH_MAX: usize = 64;
 
