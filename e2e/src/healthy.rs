@@ -237,7 +237,10 @@ impl Soak<'_> {
             let compared = format!("{}: items that equal their restore", db.name);
             self.results.work.insert(compared, original.len() as u64);
             self.listener.collect(self.progress).await?;
-            let delete = format!("kubectl delete sbc {} --cascade=foreground", copy.name);
+            let delete = format!(
+                "kubectl delete sbc {name} --cascade=foreground && \
+                 kubectl delete pvc,secret -l standby.dev/cluster={name}"
+            );
             db.cluster.api.shell(&db.namespace, &delete).await?;
         }
         Ok(())

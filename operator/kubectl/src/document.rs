@@ -357,6 +357,9 @@ pub struct OutcomeDocument {
     pub reason: String,
     /// When the operator reported the outcome, or `None` if the plugin inferred it from the status.
     pub time: Option<Timestamp>,
+    /// The choices, if the operator asks which data a restored cluster starts from.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<OptionStatus>,
 }
 
 /// A file in a report.

@@ -3,32 +3,27 @@
 mod checks;
 mod copy;
 mod file;
+mod outcome;
 
 use std::io::Write;
 use std::path::Path;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::api::ListParams;
 use kube::{Api, ResourceExt};
 use serde_json::{Map, Value, json};
-use standby_api::backup::{ANNOTATION_EXPIRES_AT, CONDITION_RESTORED, LABEL_SCRATCH};
-use standby_api::reasons::{BackupReason, ConditionReason};
-use standby_api::{
-    Deletion, Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, StandbyClusterStatus,
-    names, quantity,
-};
+use standby_api::backup::{ANNOTATION_EXPIRES_AT, ANNOTATION_RESTORE_REQUEST, LABEL_SCRATCH};
+use standby_api::{Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, names, quantity};
 
+pub(crate) use self::outcome::wait;
 use crate::cli::{Format, Restore};
-use crate::client::apply::poll;
 use crate::client::{ApiCall, ApiClient};
-use crate::cluster::{backup_spec, condition, full_name, true_condition};
-use crate::document::{ChangeDocument, Header, OutcomeDocument};
+use crate::cluster::{backup_spec, full_name};
+use crate::document::{ChangeDocument, Header};
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
 use crate::output::{Output, note, yaml};
-use crate::request::Progress;
 use crate::terminal::interrupted;
 
 /// The fields of the source's spec that would not suit a new, independent cluster.
@@ -93,6 +88,8 @@ pub(crate) async fn restore<W: Write>(
     }
     if is_text {
         output.write(&crate::render::outcome(&outcome))?;
+        let options = crate::render::options(&document.header, &outcome.options);
+        output.write(&options.unwrap_or_default())?;
     } else {
         document.outcome = Some(outcome);
         output.document(&document)?;
@@ -139,10 +136,13 @@ pub(crate) async fn create(
     if let Some(begun) = checks::begun(client, wanted).await? {
         return Ok((begun, false));
     }
-    checks::retained_pvcs(client, &wanted.name_any()).await?;
     checks::references(client, wanted).await?;
     checks::time(client, source, wanted).await?;
-    let created = client.create(wanted).await?;
+    // A printed manifest has no request, because it may be applied again long after its restore.
+    let mut requested = wanted.clone();
+    let now = Timestamp::now().to_string();
+    (requested.annotations_mut()).insert(ANNOTATION_RESTORE_REQUEST.to_owned(), now);
+    let created = client.create(&requested).await?;
     Ok((
         created.ok_or_else(|| checks::name_is_taken(wanted, None))?,
         true,
@@ -176,7 +176,7 @@ fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<Stand
     Ok(source)
 }
 
-/// In doubt the source counts as gone, so that the new cluster keeps its volumes.
+/// In doubt the source counts as gone, so that the new cluster keeps its protection.
 async fn exists(client: &ApiClient, source: &StandbyCluster) -> bool {
     let (namespace, name) = (source.namespace().unwrap_or_default(), source.name_any());
     matches!(client.get(&namespace, &name).await, Ok(Some(_)))
@@ -228,10 +228,16 @@ fn manifest(
     notes: &mut Vec<String>,
 ) -> Result<Value> {
     let mut spec = source.spec.clone();
-    let mut restore = restore_spec(source, args)?;
     let is_neighbor = source.namespace().as_deref() == Some(namespace);
     // A cluster with the source's name and namespace can only be its successor.
-    let is_copy = args.name != source.name_any() || !is_neighbor || args.scratch;
+    let is_copy = args.name != source.name_any() || !is_neighbor;
+    if args.scratch && !is_copy {
+        return Err(Error::Usage(format!(
+            "--scratch needs another name than {}, whose volumes the copy could adopt and delete",
+            args.name
+        )));
+    }
+    let mut restore = restore_spec(source, args, is_copy)?;
     let mut metadata = copy::metadata(source, is_copy);
     (metadata.name, metadata.namespace) = (Some(args.name.clone()), Some(namespace.to_owned()));
     if args.scratch {
@@ -249,12 +255,10 @@ fn manifest(
                 "left out, because a copy cannot share them with its source: {removed}"
             ));
         }
-        // Retained volumes would be in the way of the next copy with this name.
-        let is_kept = spec.storage.deletion_policy == Deletion::Retain || spec.deletion_protection;
-        if is_kept && !replaces_source {
-            (spec.storage.deletion_policy, spec.deletion_protection) = (Deletion::Delete, false);
+        if spec.deletion_protection && !replaces_source {
+            spec.deletion_protection = false;
             notes.push(
-                "deleting the copy deletes its volumes; if it replaces its source, use \
+                "the copy has no deletionProtection; if it replaces its source, use \
                  --replaces-source"
                     .into(),
             );
@@ -296,7 +300,11 @@ fn manifest(
     }))
 }
 
-fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, Value>> {
+fn restore_spec(
+    source: &StandbyCluster,
+    args: &Restore,
+    is_copy: bool,
+) -> Result<Map<String, Value>> {
     let target = match (args.time, args.revision, args.tid, source.spec.interface) {
         (Some(time), ..) => json!({"time": time}),
         (_, Some(revision), _, Interface::Etcd) => json!({"revision": revision}),
@@ -313,6 +321,8 @@ fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, V
         .status
         .as_ref()
         .and_then(|status| status.backup.as_ref());
+    // With an ID, a successor would ask for one archive instead of the newest data of its name.
+    let backup = backup.filter(|_| is_copy || !target.is_null() || args.history.is_some());
     let cluster_id = args
         .cluster_id
         .as_ref()
@@ -328,38 +338,4 @@ fn restore_spec(source: &StandbyCluster, args: &Restore) -> Result<Map<String, V
     }))?;
     restore.retain(|_, value| !value.is_null());
     Ok(restore)
-}
-
-/// Waits until the cluster is ready or its restore has failed, and returns it with that outcome.
-pub(crate) async fn wait(
-    client: &ApiClient,
-    name: &str,
-    timeout: Duration,
-) -> Result<(StandbyCluster, OutcomeDocument)> {
-    let evaluate = |cluster: &StandbyCluster| {
-        let status = cluster.status.clone().unwrap_or_default();
-        let why = status.why.as_deref().unwrap_or("waiting for the operator");
-        outcome(&status).unwrap_or_else(|| Progress::Pending(why.to_owned()))
-    };
-    let namespace = &client.namespace;
-    poll(client, namespace, name, "restore", timeout, evaluate).await
-}
-
-fn outcome(status: &StandbyClusterStatus) -> Option<Progress> {
-    let final_reasons = [
-        BackupReason::RestoreFailed.as_str(),
-        ConditionReason::Invalid.as_str(),
-    ];
-    let stalled = true_condition(status, names::CONDITION_STALLED);
-    if let Some(stalled) =
-        stalled.filter(|stalled| final_reasons.contains(&stalled.reason.as_str()))
-    {
-        return Some(Progress::inferred(OrderOutcome::Refused, &stalled.message));
-    }
-    let restored = condition(status, CONDITION_RESTORED)?;
-    if restored.reason == BackupReason::NotRestored.as_str() {
-        return Some(Progress::inferred(OrderOutcome::Refused, &restored.message));
-    }
-    true_condition(status, names::CONDITION_READY)?;
-    Some(Progress::inferred(OrderOutcome::Done, &restored.message))
 }

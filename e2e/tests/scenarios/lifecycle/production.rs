@@ -124,7 +124,8 @@ async fn check_restore(env: &TestEnv, db: &Database<'_>, records: &Records) -> R
     plugin(env, &format!("{restore} --apply --wait --timeout 4m")).await?;
     let copy = existing(env, "copy");
     records.expect_copy("copy", &copy.target().await?).await?;
-    shell(db, "kubectl delete sbc copy").await.map(drop)
+    let delete = "kubectl delete sbc copy && kubectl delete pvc,secret -l standby.dev/cluster=copy";
+    shell(db, delete).await.map(drop)
 }
 
 /// The nodes have taken over the limits, and no alert is even pending. When the store fails, only

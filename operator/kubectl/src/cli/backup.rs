@@ -71,7 +71,7 @@ pub struct Restore {
     /// Keep etcd's revision instead of raising it. Old clients must not connect to the new cluster.
     #[arg(long)]
     pub keep_revisions: bool,
-    /// The new cluster takes the source's place, and so keeps its deletion policy and protection.
+    /// The new cluster takes the source's place, and so keeps its deletionProtection.
     /// Implied by --from-file if the source is gone.
     #[arg(long)]
     pub replaces_source: bool,
@@ -81,7 +81,7 @@ pub struct Restore {
     /// Create the cluster instead of printing its manifest. Run it again to go on waiting.
     #[arg(long)]
     pub apply: bool,
-    /// Wait until the new cluster is ready, or the restore fails.
+    /// Wait until the new cluster is ready, the restore fails, or the operator asks for a choice.
     #[arg(long, requires = "apply")]
     pub wait: bool,
     /// Maximum time to wait, such as 90s or 5m.

@@ -17,6 +17,9 @@ use crate::document::{Header, ListDocument, OperatorDocument, StatusDocument};
 use crate::request::command;
 use crate::text::one_line;
 
+/// The action of each option that names data to start from.
+const ACTION_START: &str = "start";
+
 /// One cluster in full.
 impl Render for StatusDocument {
     fn render(&self, now: Timestamp) -> String {
@@ -292,14 +295,24 @@ fn snippet(snippet: &Snippet) -> String {
 }
 
 /// Renders the administrator's options, or `None` if no intervention is needed.
-pub(super) fn options(header: &Header, options: &[OptionStatus]) -> Option<String> {
+pub(crate) fn options(header: &Header, options: &[OptionStatus]) -> Option<String> {
     if options.is_empty() {
         return None;
     }
-    let mut lines = vec!["Manual intervention is needed. Options:\n".to_owned()];
-    for option in options {
+    let is_start = options.iter().all(|option| option.action == ACTION_START);
+    let title = if is_start {
+        "The cluster starts once you choose its data. Options:\n"
+    } else {
+        "Manual intervention is needed. Options:\n"
+    };
+    let mut lines = vec![title.to_owned()];
+    for (number, option) in (1..).zip(options) {
         let node = option.node.as_deref().unwrap_or_default();
-        let what = format!("{} {node}", option.action);
+        let what = if is_start {
+            number.to_string()
+        } else {
+            format!("{} {node}", option.action)
+        };
         lines.push(format!(
             "  {}: {}\n",
             what.trim_end(),

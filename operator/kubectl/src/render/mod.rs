@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 pub use change::outcome;
+pub(crate) use cluster::options;
 pub use report::manifest;
 
 use crate::document::{ListDocument, PlanDocument, WhyDocument};

@@ -68,6 +68,7 @@ impl Progress {
             outcome,
             reason: reason.to_owned(),
             time: None,
+            options: Vec::new(),
         })
     }
 }
@@ -160,6 +161,7 @@ fn reported_progress(
         outcome: recorded.outcome,
         reason: recorded.reason.clone(),
         time: Some(recorded.time.0),
+        options: Vec::new(),
     }))
 }
 

@@ -1,5 +1,5 @@
-//! What is checked before a restore creates its cluster. `spec.bootstrap` is immutable, so a mistake
-//! that shows later means deleting the cluster again.
+//! What is checked before a restore creates its cluster. `spec.bootstrap` cannot be edited, so a mistake
+//! that shows later means deleting the cluster again. What the cluster starts from is the operator's decision.
 //!
 //! A check that the user lacks the permission for passes, and the condition `Restored` reports its cause.
 
@@ -14,7 +14,6 @@ use standby_api::backup::{BACKUP_ROWS_MAX, CONDITION_BACKED_UP, RestorableRange,
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::list_pvcs;
 use crate::client::ApiClient;
 use crate::cluster::{full_name, refused, true_condition};
 use crate::error::{Error, Result};
@@ -23,7 +22,7 @@ use crate::limits::{
 };
 use crate::progress::ProgressLine;
 
-fn request(cluster: &StandbyCluster) -> Option<&Restore> {
+pub(super) fn request(cluster: &StandbyCluster) -> Option<&Restore> {
     cluster.spec.bootstrap.as_ref()?.restore.as_ref()
 }
 
@@ -73,30 +72,6 @@ pub(super) async fn begun(
         sleep(ms(WAIT_POLL_MS)).await;
     }
     Ok(None)
-}
-
-/// Fails if a deleted cluster with this name has left PVCs. The operator adopts those that the same
-/// request has filled, which may have other data by now.
-pub(super) async fn retained_pvcs(client: &ApiClient, name: &str) -> Result<()> {
-    let namespace = &client.namespace;
-    let labels = format!("{}={name}", names::LABEL_CLUSTER);
-    let pvcs = list_pvcs(client, namespace, &labels).await;
-    let retained = pvcs.iter().flatten().find(|pvc| {
-        let mut owners = pvc.owner_references().iter();
-        pvc.metadata.deletion_timestamp.is_none()
-            && owners.all(|owner| owner.kind != "StandbyCluster")
-    });
-    retained.map_or(Ok(()), |pvc| {
-        let why = format!(
-            "PVC {namespace}/{} holds the data of a deleted cluster with this name",
-            pvc.name_any()
-        );
-        let suggestion = format!(
-            "choose another name, or DESTROY that data first: kubectl -n {namespace} delete pvc \
-             -l {labels}"
-        );
-        Err(refused(why, suggestion))
-    })
 }
 
 async fn is_missing<K>(client: &ApiClient, name: &str) -> bool

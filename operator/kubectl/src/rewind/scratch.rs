@@ -14,10 +14,12 @@ use tokio::time::sleep;
 
 use crate::cli::{Restore, Rewind};
 use crate::client::ApiClient;
-use crate::cluster::{declined, full_name, refused};
+use crate::cluster::{full_name, refused};
+use crate::document::{Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{REWIND_COPY_LIFE_MS, REWIND_COPY_RENEW_MS, ms};
 use crate::output::note;
+use crate::render;
 use crate::restore::{self, expiry_after};
 use crate::terminal::interrupted;
 
@@ -72,10 +74,19 @@ impl<'a> Scratch<'a> {
     ) -> Result<T> {
         let (api, name) = (self.api.clone(), self.request.name.clone());
         self.inform(&format!("{cause}, so a backup is restored as {name}"));
-        let mut is_restored = false;
+        let mut is_worth_keeping = false;
         let used = Box::pin(async {
-            let copy = self.restore().await?;
-            is_restored = true;
+            let (copy, outcome) = self.restore().await?;
+            // The commands of the options need the copy.
+            is_worth_keeping = outcome.outcome == OrderOutcome::Done || !outcome.options.is_empty();
+            if outcome.outcome != OrderOutcome::Done {
+                let options = render::options(&Header::of("Change", &copy), &outcome.options);
+                return Err(Error::Refused {
+                    why: format!("the backup cannot be restored: {}", outcome.reason),
+                    suggestion: options.map(|options| options + "Then repeat the rewind."),
+                });
+            }
+            self.inform(&outcome.reason);
             work(&copy).await
         });
         let result = tokio::select! {
@@ -87,7 +98,7 @@ impl<'a> Scratch<'a> {
         };
         let is_needed = match &result {
             Ok(_) => is_preview,
-            Err(error) => is_restored && matches!(error.exit_code(), 4 | 6),
+            Err(error) => is_worth_keeping && matches!(error.exit_code(), 4 | 6),
         };
         let outcome = self.release(is_needed).await.unwrap_or_else(|error| {
             Some(format!(
@@ -106,7 +117,8 @@ impl<'a> Scratch<'a> {
         }
     }
 
-    async fn restore(&self) -> Result<StandbyCluster> {
+    /// The request has a target, so a copy that has adopted old volumes ends as refused.
+    async fn restore(&self) -> Result<(StandbyCluster, OutcomeDocument)> {
         let (api, name) = (&self.api, &self.request.name);
         let (mut manifest, _) = restore::prepare(api, self.cluster.clone(), &self.request).await?;
         manifest["metadata"]["annotations"][ANNOTATION_EXPIRES_AT] =
@@ -124,19 +136,13 @@ impl<'a> Scratch<'a> {
             extend(api, &copy, None).await?;
         }
         let finished = restore::wait(api, name, self.request.timeout).await;
-        let (copy, outcome) = finished.map_err(|error| match error {
+        finished.map_err(|error| match error {
             // Unlike other requests, this one does not remain in place.
             Error::WaitTimeout { .. } => {
                 refused(error.to_string(), "remove that cause, or raise --timeout")
             }
             error => error,
-        })?;
-        if outcome.outcome != OrderOutcome::Done {
-            let why = format!("the backup cannot be restored: {}", outcome.reason);
-            return Err(declined(why));
-        }
-        self.inform(&outcome.reason);
-        Ok(copy)
+        })
     }
 
     /// Deletes the copy or marks it as idle. Returns what the user must know of a copy that stays.

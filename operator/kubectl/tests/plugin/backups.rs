@@ -239,7 +239,7 @@ async fn restore_never_changes_an_existing_cluster() {
 }
 
 #[tokio::test]
-async fn only_a_successor_keeps_retention_and_protection() {
+async fn every_copy_keeps_its_volumes_and_only_a_successor_its_protection() {
     let mut cluster = backed_up();
     let spec = json!({"deletionProtection": true, "backup": {"onCreate": "RestoreIfPresent"}});
     merge(&mut cluster, &json!({"spec": spec}));
@@ -248,31 +248,29 @@ async fn only_a_successor_keeps_retention_and_protection() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, cluster_text).unwrap();
     let saved = format!("new --from-file {}", file.path().display());
-    for (arguments, policy, protection) in [
-        ("new --from db", "Delete", None),
-        (&saved, "Delete", None),
-        ("db --from db", "Retain", Some(true)),
-        ("new --from db --replaces-source", "Retain", Some(true)),
-        (&format!("{saved} --from gone"), "Retain", Some(true)),
+    for (arguments, protection) in [
+        ("new --from db", None),
+        (&saved, None),
+        ("db --from db", Some(true)),
+        ("new --from db --replaces-source", Some(true)),
+        (&format!("{saved} --from gone"), Some(true)),
     ] {
         let spec = &manifest(&server, &format!("restore {arguments}")).await["spec"];
-        assert_eq!(spec["storage"]["deletionPolicy"], policy);
+        assert_eq!(spec["storage"]["deletionPolicy"], "Retain");
         assert_eq!(spec["deletionProtection"].as_bool(), protection);
         assert_eq!(spec["backup"]["onCreate"], "RestoreIfPresent");
     }
 }
 
 #[tokio::test]
-async fn restore_refuses_the_name_of_retained_pvcs() {
+async fn restore_leaves_retained_pvcs_to_the_operator() {
     let server = with_secret(backed_up());
     let labels = json!({"standby.dev/cluster": "new"});
     let pvc = json!({"metadata": {"name": "new-1", "namespace": "shop", "labels": labels}});
     let path = "/api/v1/namespaces/shop/persistentvolumeclaims/new-1";
     server.with_state(|state| state.objects.insert(path.into(), pvc));
-    let error = error(&server, "restore new --from db --apply").await;
-    assert!(error.to_string().contains("PVC shop/new-1"), "{error}");
-    assert_eq!(error.exit_code(), 4);
-    assert!(!server.with_state(|state| state.objects.contains_key(&format!("{CLUSTERS}/new"))));
+    run(&server, "restore new --from db --apply").await.unwrap();
+    assert!(server.with_state(|state| state.objects.contains_key(&format!("{CLUSTERS}/new"))));
 }
 
 /// A cluster with everything that only one cluster can have.

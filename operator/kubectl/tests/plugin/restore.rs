@@ -1,4 +1,4 @@
-//! The checks of `restore --apply`, its repetition, its metadata, and `--scratch`.
+//! The checks of `restore --apply`, its outcomes, its repetition, its metadata, and `--scratch`.
 
 use json_patch::merge;
 use serde_json::{Value, json};
@@ -197,4 +197,122 @@ async fn a_scratch_copy_is_one_node_that_expires() {
         .unwrap()
         .duration_since(jiff::Timestamp::now());
     assert_eq!(life.as_hours(), 23);
+}
+
+/// The status of a cluster whose start awaits a choice.
+pub fn start_blocked() -> Value {
+    let option = |cost, choice: &str| {
+        let command = format!("kubectl annotate sbc db standby.dev/start-from={choice}");
+        json!({"action": "start", "cost": cost, "command": command})
+    };
+    json!({
+        "conditions": [condition("Stalled", "True", "StartBlocked", "the volumes are behind")],
+        "options": [option("the archive", "beef"), option("the volumes: LOSES writes", "volumes")],
+    })
+}
+
+/// How the options of [`start_blocked`] are printed.
+pub const CHOICES: &str = "\
+The cluster starts once you choose its data. Options:
+  1: the archive
+      kubectl annotate sbc db standby.dev/start-from=beef
+  2: the volumes: LOSES writes
+      kubectl annotate sbc db standby.dev/start-from=volumes
+";
+
+#[tokio::test(start_paused = true)]
+async fn a_blocked_start_ends_the_wait_with_the_operators_options() {
+    let server = with_secret(backed_up());
+    server.with_state(|state| state.on_create = Some(json!({"status": start_blocked()})));
+    let line = "restore new --from db --apply --wait --timeout 5s";
+    let (printed, code) = run(&server, line).await.unwrap();
+    let verdict = "refused: the volumes are behind (the cluster was not deleted)";
+    assert!(
+        printed.ends_with(&format!("{verdict}\n{CHOICES}")),
+        "{printed}"
+    );
+    assert_eq!(code, 4);
+    let document = run(&server, &format!("{line} -o json")).await.unwrap().0;
+    let document: Value = serde_json::from_str(&document).unwrap();
+    assert_eq!(document["outcome"]["options"], start_blocked()["options"]);
+    let (status, _) = run(&server, "status new").await.unwrap();
+    assert!(status.contains(CHOICES), "{status}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn adopted_volumes_satisfy_only_a_request_for_the_newest_data_of_the_same_name() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, backed_up().to_string()).unwrap();
+    let adopted = condition("Restored", "False", "NotRestored", "it adopted volumes");
+    let ready = json!([adopted, condition("Ready", "True", "ClusterIsReady", "")]);
+    let restore = async |arguments: &str, patch: Value| {
+        let server = with_secret(changed(&json!({"metadata": {"name": "other"}})));
+        server.with_state(|state| state.on_create = Some(patch));
+        let flags = format!("--from-file {} --apply --wait", file.path().display());
+        run(
+            &server,
+            &format!("restore {arguments} {flags} --timeout 5s"),
+        )
+        .await
+    };
+    let started = json!({"status": {"conditions": ready}});
+    let (printed, code) = restore("db", started.clone()).await.unwrap();
+    assert!(
+        code == 0 && printed.contains("done: the retained volumes had every write"),
+        "{printed}"
+    );
+    let starting = restore("db", json!({"status": {"conditions": [adopted]}})).await;
+    assert_eq!(starting.unwrap_err().exit_code(), 5);
+
+    let mut chosen = started.clone();
+    chosen["metadata"]["annotations"]["standby.dev/start-from"] = json!("volumes");
+    for (arguments, patch) in [
+        ("new", &started),
+        ("db --from bank/db", &started),
+        ("db --revision 7", &started),
+        ("db --cluster-id beef", &started),
+        ("db --history 0", &started),
+        ("db", &chosen),
+    ] {
+        let (printed, code) = restore(arguments, patch.clone()).await.unwrap();
+        assert!(
+            code == 4 && printed.contains("refused: it adopted volumes"),
+            "{arguments}: {printed}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_successor_names_its_sources_id_only_with_a_target() {
+    let server = with_secret(backed_up());
+    for (arguments, id) in [
+        ("db --from db", None),
+        ("db --from db --revision 7", Some("c0ffee")),
+        ("db --from db --history 0", Some("c0ffee")),
+        ("new --from db", Some("c0ffee")),
+    ] {
+        let printed = manifest(&server, &format!("restore {arguments}")).await;
+        let restore = &printed["spec"]["bootstrap"]["restore"];
+        assert_eq!(restore["clusterId"].as_str(), id, "{arguments}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_applied_restore_is_a_request_and_none_is_inherited() {
+    let old = json!({"standby.dev/restore-request": "old", "standby.dev/start-from": "volumes"});
+    let server = with_secret(changed(&json!({"metadata": {"annotations": old}})));
+    let printed = manifest(&server, "restore new --from db").await;
+    assert_eq!(printed["metadata"].get("annotations"), None);
+    let began = jiff::Timestamp::now();
+    run(&server, "restore new --from db --apply").await.unwrap();
+    let annotations = &stored(&server, "new").unwrap()["metadata"]["annotations"];
+    let request = annotations["standby.dev/restore-request"].as_str().unwrap();
+    assert!(request.parse::<jiff::Timestamp>().unwrap() >= began);
+    assert_eq!(annotations.get("standby.dev/start-from"), None);
+}
+
+#[tokio::test]
+async fn a_scratch_copy_cannot_take_the_name_of_its_source() {
+    let error = error(&with_secret(backed_up()), "restore db --from db --scratch").await;
+    assert!(error.to_string().contains("needs another name"), "{error}");
 }

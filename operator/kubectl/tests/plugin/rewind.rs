@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use crate::backups::condition;
 use crate::fixtures::{healthy, typed};
 use crate::output::assert_snapshot;
+use crate::restore::{CHOICES, start_blocked};
 use crate::server::{CLUSTERS, Server};
 
 /// Hours of 2026-01-01 in UTC, which the scripted node knows exactly, roughly and ambiguously.
@@ -323,6 +324,35 @@ async fn a_copy_whose_restore_fails_or_takes_too_long_is_deleted() {
         assert_eq!(calls(&server, &Method::POST), 1);
         assert_eq!(copies(&server), [Value::Null; 0]);
     }
+}
+
+#[tokio::test]
+async fn a_copy_that_was_not_restored_is_never_read() {
+    for (reason, cause) in [
+        ("NotRestored", "cannot be restored"),
+        ("NoArchive", "within 1 s"),
+    ] {
+        let mut conditions = ready();
+        conditions[0] = condition("Restored", "False", reason, "");
+        let line = "db --all --revision 5 -q --timeout 1s";
+        let result = run_on(&restoring(&conditions), line, Nodes::Idle).await;
+        let error = result.unwrap_err();
+        assert!(error.to_string().contains(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_whose_start_is_blocked_stays_for_the_operators_options() {
+    let server = Server::with(&[cluster(&json!({}))]);
+    server.with_state(|state| state.on_create = Some(json!({"status": start_blocked()})));
+    let line = "db --all --revision 5 -q --timeout 1s";
+    let error = run_on(&server, line, Nodes::Idle).await.unwrap_err();
+    assert!(
+        error.to_string().ends_with("the volumes are behind"),
+        "{error}"
+    );
+    assert!(error.hint().unwrap().starts_with(CHOICES));
+    assert_eq!((error.exit_code(), copies(&server).len()), (4, 1));
 }
 
 #[tokio::test]
