@@ -67,6 +67,8 @@ impl Keys {
 pub enum Source<P> {
     /// The cluster's own history, at this revision.
     Revision(i64),
+    /// The cluster's own history, just before this revision.
+    Before(i64),
     /// The cluster's own history, at this time.
     Time(Timestamp),
     /// The current state of another cluster.
@@ -204,7 +206,10 @@ impl<P: Primary> Etcd<P> {
                 (None, revision.min(last), warning)
             }
             Source::Revision(revision) if (1..=last).contains(&revision) => (None, revision, None),
-            Source::Revision(revision) => {
+            Source::Before(revision) if (2..=last).contains(&revision) => {
+                (None, revision - 1, None)
+            }
+            Source::Revision(revision) | Source::Before(revision) => {
                 let why = format!("revision {revision} does not exist: the last is {last}");
                 return Err(Error::Future(why));
             }

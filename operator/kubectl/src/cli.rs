@@ -18,7 +18,7 @@ use standby_zeo_transfer::{CheckOptions, ExportOptions, ImportOptions, PackOptio
 
 pub use self::backup::{Backup, Backups, Restore};
 pub use self::diagnosis::{Diagnosis, Top, Usage};
-pub use self::rewind::Rewind;
+pub use self::rewind::{Position, Rewind, Time};
 pub use self::selftest::Selftest;
 pub use self::site::{Demote, PromoteSite, Rejoin, SiteManifest};
 use crate::limits;

@@ -1,6 +1,7 @@
 //! `rewind`: checks the flags against the cluster, and runs [`standby_rewind`] on its primary.
 
 mod advice;
+mod command;
 mod flags;
 mod route;
 mod scratch;
@@ -10,15 +11,16 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use kube::ResourceExt;
 use serde::Serialize;
-use standby_api::backup::CONDITION_RESTORED;
+use standby_api::backup::{BackupStatus, CONDITION_RESTORED};
 use standby_api::{Interface, StandbyCluster};
 use standby_core::CLOCK_EVERY_MS;
 use standby_diagnosis::client::Login;
-use standby_rewind::Error::Gone;
+use standby_rewind::Error as Cause;
 use standby_rewind::etcd::{self, Etcd, Keys, Plan};
 use standby_rewind::zeo::{self, Zeo};
 use standby_rewind::{Display, Report};
 
+use self::flags::Target;
 use self::route::Route;
 use self::scratch::Scratch;
 use crate::cli::Rewind;
@@ -49,6 +51,8 @@ pub(crate) struct RewindDocument {
     pub file: Option<String>,
     #[serde(flatten)]
     pub report: Report,
+    /// The command that writes what a preview has found.
+    pub apply: Option<String>,
     /// The command that undoes what was written.
     pub undo: Option<String>,
 }
@@ -59,46 +63,36 @@ pub(crate) async fn run(api: &ApiClient, args: &Rewind) -> Result<RewindDocument
     if let Some(confirm) = &args.confirm {
         check_confirmation(&cluster, confirm)?;
     }
+    let target = flags::target(args, cluster.spec.interface)?;
+    let run = Run {
+        api,
+        args,
+        cluster: &cluster,
+        target,
+        copy: None,
+    };
+    if let Some(time) = args.time.filter(|time| time.is_relative && args.apply) {
+        let why =
+            "--apply needs an absolute --time, because a relative one has moved since the preview";
+        let suggestion = format!(
+            "run the command in the preview's last line. This one goes back to {}, which the time \
+             stands for now:\n  {}",
+            time.at,
+            run.apply_command()
+        );
+        return Err(refused(why.to_owned(), suggestion));
+    }
     let copy = match &args.from {
         Some(name) => Some(find_copy(api, name, &cluster).await?),
         None => None,
     };
-    let run = async |copy: Option<&StandbyCluster>| {
-        let run = Run {
-            api,
-            args,
-            cluster: &cluster,
-            copy,
-        };
-        let (mut report, file) = if cluster.spec.interface == Interface::Zeo {
-            (Box::pin(run.zeo()).await?, None)
-        } else {
-            Box::pin(run.etcd()).await?
-        };
-        if copy.is_some() && args.time.is_some() {
-            report.warnings.push(format!(
-                "a backup's times are known only roughly, so the earlier state was chosen: writes \
-                 of the {CLOCK_EVERY_MS}ms before that time may be reverted too"
-            ));
+    let from = async |copy: Option<&StandbyCluster>| Run { copy, ..run }.document().await;
+    let scratch = target.and_then(|target| Scratch::new(api, &cluster, args, target));
+    match (from(copy.as_ref()).await, scratch) {
+        (Err(Error::Rewind { cause, .. }), Some(scratch)) if run.may_be_archived(&cause) => {
+            let work = async |copy: &StandbyCluster| from(Some(copy)).await;
+            Box::pin(scratch.lend(&cause.to_string(), !args.apply, work)).await
         }
-        Ok::<_, Error>(RewindDocument {
-            header: Header::of("Rewind", &cluster),
-            interface: cluster.spec.interface,
-            dry_run: !args.apply,
-            time: args.time,
-            from: copy.map(full_name),
-            undo: run.undo(&report, file.as_deref()),
-            file: file.map(|path| path.display().to_string()),
-            report,
-        })
-    };
-    match (run(copy.as_ref()).await, Scratch::new(api, &cluster, args)) {
-        (
-            Err(Error::Rewind {
-                cause: Gone(cause), ..
-            }),
-            Some(scratch),
-        ) => Box::pin(scratch.lend(&cause, !args.apply, async |copy| run(Some(copy)).await)).await,
         (result, _) => result,
     }
 }
@@ -166,6 +160,10 @@ fn check_restored(copy: &StandbyCluster) -> Result<()> {
     Err(refused(why, suggestion))
 }
 
+fn archives(cluster: &StandbyCluster) -> Option<&BackupStatus> {
+    cluster.status.as_ref()?.backup.as_ref()
+}
+
 /// Runs `work`, or fails with `message` when a signal arrives. Dropping `work` then removes its
 /// unfinished file and closes its port forwards.
 async fn until_interrupted<T>(
@@ -180,15 +178,72 @@ async fn until_interrupted<T>(
 }
 
 /// One rewind of `cluster`, whose flags have been checked.
+#[derive(Clone, Copy)]
 struct Run<'a> {
     api: &'a ApiClient,
     args: &'a Rewind,
     cluster: &'a StandbyCluster,
+    target: Option<Target>,
     /// The cluster that `--from` names, or the scratch copy.
     copy: Option<&'a StandbyCluster>,
 }
 
 impl<'a> Run<'a> {
+    async fn document(&self) -> Result<RewindDocument> {
+        let (args, interface) = (self.args, self.cluster.spec.interface);
+        let (mut report, file) = if interface == Interface::Zeo {
+            (Box::pin(self.zeo()).await?, None)
+        } else {
+            Box::pin(self.etcd()).await?
+        };
+        if self.copy.is_some() && args.time.is_some() {
+            report.warnings.push(format!(
+                "a backup's times are known only roughly, so the earlier state was chosen: writes \
+                 of the {CLOCK_EVERY_MS}ms before that time may be reverted too"
+            ));
+        }
+        Ok(RewindDocument {
+            header: Header::of("Rewind", self.cluster),
+            interface,
+            dry_run: !args.apply,
+            time: args.time.map(|time| time.at),
+            from: self.copy.map(full_name),
+            apply: (!args.apply && report.changed() > 0).then(|| self.apply_command()),
+            undo: self.undo(&report, file.as_deref()),
+            file: file.map(|path| path.display().to_string()),
+            report,
+        })
+    }
+
+    /// Whether the backups may have the target that the cluster's history lacks.
+    fn may_be_archived(&self, cause: &Cause) -> bool {
+        match cause {
+            Cause::Gone(_) => true,
+            // A predecessor may have written on after the point that this cluster was restored to.
+            Cause::Future(_) => {
+                let backup = archives(self.cluster);
+                self.args.time.is_none() && backup.is_some_and(|own| !own.predecessors.is_empty())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether the copy was restored from the cluster's own backups. It is then the same database, even
+    /// if a pack has left no revision that both have.
+    fn is_own_backup(&self) -> bool {
+        let Some(copy) = self.copy else {
+            return false;
+        };
+        let source = (copy.status.as_ref()).and_then(|status| status.restored_from.as_ref());
+        let is_source = |own: &BackupStatus| {
+            let earlier = own.predecessors.iter().map(|earlier| &earlier.cluster_id);
+            earlier
+                .chain([&own.cluster_id])
+                .any(|id| Some(id) == source)
+        };
+        self.args.from.is_none() || archives(self.cluster).is_some_and(is_source)
+    }
+
     fn display(&self) -> Display {
         Display {
             rows: self.args.limit,
@@ -204,23 +259,20 @@ impl<'a> Run<'a> {
                 storage: cluster.spec.zeo.clone().unwrap_or_default().storage_name,
             })
         };
-        let source = if let Some(copy) = self.copy {
-            let copy = open(copy).await?;
-            match args.before {
-                Some(tid) => zeo::Source::CopyBefore(copy, tid),
-                None => zeo::Source::Copy(copy),
+        let source = match (self.copy, self.target) {
+            (Some(copy), Some(Target::BeforeTid(tid))) => {
+                zeo::Source::CopyBefore(open(copy).await?, tid)
             }
-        } else if let Some(time) = args.time {
-            zeo::Source::Time(time.as_duration().as_secs_f64())
-        } else if let Some(tid) = args.tid {
-            zeo::Source::Tid(tid)
-        } else {
-            zeo::Source::Before(args.before.expect("a target is required"))
+            (Some(copy), _) => zeo::Source::Copy(open(copy).await?),
+            (None, Some(Target::Time(time))) => zeo::Source::Time(time.as_duration().as_secs_f64()),
+            (None, Some(Target::Tid(tid))) => zeo::Source::Tid(tid),
+            (None, Some(Target::BeforeTid(tid))) => zeo::Source::Before(tid),
+            (None, _) => unreachable!("the flags were checked"),
         };
         let options = zeo::Options {
             apply: args.apply,
             skip_check: args.skip_check,
-            allow_unrelated: args.allow_unrelated,
+            allow_unrelated: args.allow_unrelated || self.is_own_backup(),
             display: self.display(),
         };
         let work = zeo::rewind(open(self.cluster).await?, source, options);
@@ -323,12 +375,16 @@ impl<'a> Run<'a> {
             });
             let request = etcd::Request {
                 keys: flags::keys(args).expect("the flags were checked"),
-                source: match (self.copy, args.time) {
+                source: match (self.copy, self.target) {
                     (Some(copy), _) => {
                         etcd::Source::Copy(self.etcd_client(copy, self.login(copy).await?).await?)
                     }
-                    (None, Some(time)) => etcd::Source::Time(time),
-                    _ => etcd::Source::Revision(args.revision.expect("a target is required")),
+                    (None, Some(Target::Time(time))) => etcd::Source::Time(time),
+                    (None, Some(Target::Revision(revision))) => etcd::Source::Revision(revision),
+                    (None, Some(Target::BeforeRevision(revision))) => {
+                        etcd::Source::Before(revision)
+                    }
+                    (None, _) => unreachable!("the flags were checked"),
                 },
                 missing_only: args.missing_only,
                 file: args.apply.then_some(&file),

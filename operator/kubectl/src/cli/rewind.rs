@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use jiff::Timestamp;
+use standby_core::input;
 use standby_diagnosis::limits::{ROWS_DEFAULT, ROWS_MAX};
 use standby_diagnosis::text::unescape;
 
@@ -32,15 +33,15 @@ pub struct Rewind {
     /// For etcd, go back to this revision.
     #[arg(long, group = "target", value_parser = clap::value_parser!(i64).range(1..))]
     pub revision: Option<i64>,
-    /// Go back to this time, such as 2026-12-01T09:30:00Z, or 10m for ten minutes ago.
-    #[arg(long, group = "target", value_parser = super::time)]
-    pub time: Option<Timestamp>,
+    /// Go back to this time, such as 2026-12-01T09:30:00Z, or in a preview 10m for ten minutes ago.
+    #[arg(long, group = "target", value_parser = time)]
+    pub time: Option<Time>,
     /// For ZEO, go back to the state after this transaction, in hexadecimal.
     #[arg(long, group = "target", value_parser = tid)]
     pub tid: Option<u64>,
-    /// For ZEO, go back to the state before this transaction.
-    #[arg(long, group = "target", value_parser = tid, value_name = "TID")]
-    pub before: Option<u64>,
+    /// Go back to the state just before this etcd revision, or this ZEO transaction in hexadecimal.
+    #[arg(long, group = "target", value_parser = position, value_name = "REVISION|TID")]
+    pub before: Option<Position>,
     /// Take the data from this cluster, which was restored from a backup.
     #[arg(long, group = "target", value_name = "CLUSTER")]
     pub from: Option<String>,
@@ -90,6 +91,37 @@ pub struct Rewind {
     /// Do not show progress.
     #[arg(short, long)]
     pub quiet: bool,
+}
+
+/// The value of `--time`.
+#[derive(Clone, Copy, Debug)]
+pub struct Time {
+    /// What it stands for in this run.
+    pub at: Timestamp,
+    /// Whether it was given as a duration, and so stands for another time in every run.
+    pub is_relative: bool,
+}
+
+/// The value of `--before`, in each reading that it allows. The cluster's interface decides.
+#[derive(Clone, Copy, Debug)]
+pub struct Position {
+    /// As an etcd revision, in decimal.
+    pub revision: Option<i64>,
+    /// As a ZEO transaction ID, in hexadecimal.
+    pub tid: Option<u64>,
+}
+
+fn time(text: &str) -> Result<Time, &'static str> {
+    let at = super::time(text)?;
+    let is_relative = input::time(text, Timestamp::UNIX_EPOCH) != Ok(at);
+    Ok(Time { at, is_relative })
+}
+
+fn position(text: &str) -> Result<Position, &'static str> {
+    match (text.parse().ok(), tid(text).ok()) {
+        (None, None) => Err("must be an etcd revision, or at most 16 hexadecimal digits for ZEO"),
+        (revision, tid) => Ok(Position { revision, tid }),
+    }
 }
 
 /// Parses a key or prefix. An empty one is refused, so that an unset shell variable selects nothing.

@@ -12,6 +12,7 @@ use tokio::process::{Child, Command};
 use crate::cli::Global;
 use crate::error::{Error, Result};
 use crate::limits::{self, ms};
+use crate::output::quoted;
 use crate::progress::ProgressLine;
 
 /// How to run kubectl against the API server that the plugin uses.
@@ -47,6 +48,16 @@ impl Forward {
 }
 
 impl Kubectl {
+    /// The flags with which a printed command reaches the same Kubernetes, quoted for a shell.
+    pub(crate) fn repeated_flags(&self) -> impl Iterator<Item = String> {
+        self.flags.array_windows().filter_map(|[flag, value]| {
+            let flag = ["--context", "--kubeconfig", "--as"]
+                .into_iter()
+                .find(|known| flag == *known)?;
+            Some(format!("{flag}={}", quoted(&value.to_string_lossy())))
+        })
+    }
+
     /// The kubectl on `PATH`, with the plugin's own connection flags.
     #[must_use]
     pub fn new(global: &Global) -> Self {

@@ -70,20 +70,15 @@ impl RewindDocument {
     }
 
     fn conclusion(&self) -> String {
-        match (&self.undo, &self.report.after) {
-            (Some(undo), Some(after)) => {
+        match (&self.undo, &self.report.after, &self.apply) {
+            (Some(undo), Some(after), _) => {
                 format!(
                     "Written; the cluster is at {after}. To undo it:\n  {}\n",
                     one_line(undo)
                 )
             }
-            _ if self.dry_run && self.report.changed() > 0 => {
-                // A relative --time would stand for another time by then.
-                let how = self.time.map_or("add:".to_owned(), |time| {
-                    format!("repeat the command with: --time {time}")
-                });
-                let name = self.header.full_name();
-                format!("Nothing was written. To write it, {how} --apply --cluster {name}\n")
+            (.., Some(apply)) => {
+                format!("Nothing was written. To write it:\n  {}\n", one_line(apply))
             }
             _ => "There is nothing to write.\n".to_owned(),
         }

@@ -7,34 +7,9 @@ use standby_api::Interface;
 use standby_rewind::{Error as Cause, Report};
 
 use super::{Run, flags};
-use crate::cluster::full_name;
 use crate::error::Error;
-use crate::output::quoted;
 
 impl Run<'_> {
-    /// The command that applies a rewind to `target`, which is given as flags.
-    fn command(&self, target: &str) -> String {
-        let name = full_name(self.cluster);
-        format!("kubectl standby rewind {name} {target} --apply --cluster {name}")
-    }
-
-    /// The command that resumes or undoes the rewind in `file`, as the same etcd user and beside the
-    /// same clients.
-    fn file_command(&self, file: &Path, flag: &str) -> String {
-        let mut words = vec![format!("{flag}={}", quoted(&file.display().to_string()))];
-        words.extend(self.args.with_clients.then(|| "--with-clients".to_owned()));
-        if let Some(user) = &self.args.user {
-            words.push(format!("--user={}", quoted(user)));
-        }
-        if let Some(path) = &self.args.password_file {
-            words.push(format!(
-                "--password-file={}",
-                quoted(&path.display().to_string())
-            ));
-        }
-        self.command(&words.join(" "))
-    }
-
     /// The commands that finish, and that take back, what this run has begun to write from `file`.
     fn file_commands(&self, file: &Path) -> [String; 2] {
         let flags = match self.args.undo {

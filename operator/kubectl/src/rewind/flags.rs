@@ -2,9 +2,47 @@
 
 use std::path::Path;
 
+use jiff::Timestamp;
+use standby_api::Interface;
 use standby_rewind::etcd::{Direction, Keys};
 
 use crate::cli::Rewind;
+use crate::error::{Error, Result};
+
+/// The point in a cluster's history that the flags name.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Target {
+    Time(Timestamp),
+    Revision(i64),
+    BeforeRevision(i64),
+    Tid(u64),
+    BeforeTid(u64),
+}
+
+/// `None` if the data comes from a copy or a file.
+pub(super) fn target(args: &Rewind, interface: Interface) -> Result<Option<Target>> {
+    let Some(before) = args.before else {
+        let time = args.time.map(|time| Target::Time(time.at));
+        let revision = args.revision.map(Target::Revision);
+        return Ok(time.or(revision).or(args.tid.map(Target::Tid)));
+    };
+    let (target, valid) = match interface {
+        Interface::Etcd => (
+            (before.revision.filter(|revision| *revision > 1)).map(Target::BeforeRevision),
+            "a revision above 1, in decimal",
+        ),
+        Interface::Zeo => (
+            before.tid.map(Target::BeforeTid),
+            "at most 16 hexadecimal digits",
+        ),
+    };
+    let invalid = || {
+        Error::Usage(format!(
+            "with interface: {interface:?}, --before must be {valid}"
+        ))
+    };
+    target.map(Some).ok_or_else(invalid)
+}
 
 /// The first of the given flags that applies only to etcd.
 pub(super) fn first_for_etcd(args: &Rewind) -> Option<&'static str> {
@@ -26,7 +64,6 @@ pub(super) fn first_for_etcd(args: &Rewind) -> Option<&'static str> {
 pub(super) fn first_for_zeo(args: &Rewind) -> Option<&'static str> {
     first_given(&[
         ("--tid", args.tid.is_some()),
-        ("--before", args.before.is_some()),
         ("--skip-check", args.skip_check),
         ("--allow-unrelated", args.allow_unrelated),
     ])

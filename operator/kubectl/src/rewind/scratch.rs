@@ -12,6 +12,7 @@ use standby_api::backup::ANNOTATION_EXPIRES_AT;
 use standby_api::{OrderOutcome, StandbyCluster};
 use tokio::time::sleep;
 
+use super::flags::Target;
 use crate::cli::{Restore, Rewind};
 use crate::client::ApiClient;
 use crate::cluster::{full_name, refused};
@@ -37,23 +38,32 @@ pub(super) struct Scratch<'a> {
 }
 
 impl<'a> Scratch<'a> {
-    /// `None` if the cluster has no backups, or the flags name no point in its history.
-    pub fn new(api: &ApiClient, cluster: &'a StandbyCluster, args: &Rewind) -> Option<Self> {
-        // A restore can stop only after a transaction, so the copy is read as of just before it.
-        let (time, tid) = (args.time, args.tid.or(args.before));
-        let has_target = time.is_some() || args.revision.is_some() || tid.is_some();
-        let subject = (cluster.uid(), time, args.revision, tid);
+    /// `None` if the cluster has no backups.
+    pub fn new(
+        api: &ApiClient,
+        cluster: &'a StandbyCluster,
+        args: &Rewind,
+        target: Target,
+    ) -> Option<Self> {
+        let (time, revision, tid) = match target {
+            Target::Time(time) => (Some(time), None, None),
+            Target::Revision(revision) => (None, Some(revision), None),
+            Target::BeforeRevision(revision) => (None, Some(revision - 1), None),
+            // A restore can stop only after a transaction, so the copy is read as of just before it.
+            Target::Tid(tid) | Target::BeforeTid(tid) => (None, None, Some(tid)),
+        };
+        let subject = (cluster.uid(), time, revision, tid);
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(subject) >> 32;
         let request = Restore {
             name: format!("{:.NAME_PREFIX_MAX$}-rewind-{hash:08x}", cluster.name_any()),
             time,
-            revision: args.revision,
+            revision,
             tid,
             scratch: true,
             timeout: args.timeout,
             ..Restore::default()
         };
-        (has_target && cluster.spec.backup.is_some()).then(|| Self {
+        cluster.spec.backup.is_some().then(|| Self {
             api: ApiClient {
                 namespace: cluster.namespace().unwrap_or_default(),
                 ..api.clone()

@@ -220,7 +220,7 @@ fn mode(path: &str) -> u32 {
     fs::metadata(path).expect("it exists").permissions().mode() & 0o777
 }
 
-fn shell(script: &str) -> String {
+pub fn shell(script: &str) -> String {
     let output = std::process::Command::new("sh")
         .args(["-ec", script])
         .output();

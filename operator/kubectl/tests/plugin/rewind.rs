@@ -1,6 +1,8 @@
 //! Checks the flags, output and advice of `rewind` against a scripted node. The rewinds themselves
 //! are tested against real nodes in `standby-node`.
 
+mod copies;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -8,6 +10,7 @@ use clap::Parser;
 use http::Method;
 use json_patch::merge;
 use serde_json::{Value, json};
+use standby_diagnosis::text::unescape;
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::error::Result;
 use standby_kubectl::execute;
@@ -15,10 +18,9 @@ use standby_kubectl::output::Output;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::backups::condition;
-use crate::fixtures::{healthy, typed};
+use crate::backups::{backed_up, condition};
+use crate::fixtures::healthy;
 use crate::output::assert_snapshot;
-use crate::restore::{CHOICES, start_blocked};
 use crate::server::{CLUSTERS, Server};
 
 /// Hours of 2026-01-01 in UTC, which the scripted node knows exactly, roughly and ambiguously.
@@ -248,6 +250,75 @@ async fn a_time_in_the_history_needs_no_copy_and_a_rough_one_says_so() {
     assert_eq!(calls(&server, &Method::POST), 0);
 }
 
+/// The arguments that a shell passes on for the `rewind` in the last line of `text`.
+fn last_command(text: &str) -> Vec<String> {
+    let line = text.lines().last().expect("a line").trim();
+    let arguments = line.strip_prefix("kubectl standby rewind ").expect(text);
+    let words = crate::connect::shell(&format!("printf '%s\\n' {arguments}"));
+    words.lines().map(String::from).collect()
+}
+
+#[tokio::test]
+async fn a_preview_ends_with_the_command_that_writes_it() {
+    let server = restoring(&ready());
+    let prefix = format!(r"--prefix=-it's$HOME\x0a\\{}", "é".repeat(200));
+    let rest = "--missing-only --skip-conflicts --file=a;b --timeout 90s --with-clients";
+    let time = "2026-01-01T09:00:00Z";
+    let preview = format!("db {prefix} --time {time} {rest} -q");
+    let (text, _) = run_on(&server, &preview, Nodes::Idle).await.unwrap();
+    let command = last_command(&text);
+    let expected = format!("--time {time} {rest} --apply --cluster shop/db");
+    assert_eq!(command[2..].join(" "), expected);
+    let key = |flag: &str| unescape(flag.strip_prefix("--prefix=").unwrap()).unwrap();
+    assert_eq!(key(&command[1]), key(&prefix));
+}
+
+#[tokio::test]
+async fn apply_refuses_a_relative_time_and_prints_the_absolute_one() {
+    let server = restoring(&ready());
+    for (relative, seconds) in [("30s", 30), ("0s", 0)] {
+        let line = format!("db --all --time {relative} --apply --cluster shop/db");
+        let earliest = jiff::Timestamp::now() - std::time::Duration::from_secs(seconds);
+        let error = run_on(&server, &line, Nodes::Idle).await.unwrap_err();
+        assert_eq!(error.exit_code(), 4);
+        let command = last_command(&error.hint().unwrap());
+        assert!(command[3].parse::<jiff::Timestamp>().unwrap() >= earliest);
+        assert_eq!(
+            command.join(" "),
+            format!("shop/{}", line.replace(relative, &command[3]))
+        );
+    }
+    assert_eq!(calls(&server, &Method::POST), 0);
+}
+
+#[tokio::test]
+async fn before_selects_the_previous_revision_in_the_history_and_in_a_backup() {
+    let server = restoring(&ready());
+    let (text, _) = run_on(&server, "db --all --before 4712", Nodes::Idle)
+        .await
+        .unwrap();
+    assert!(text.contains("Target   revision 4711\n"), "{text}");
+    assert_eq!(last_command(&text)[2..4], ["--before", "4712"]);
+    run_on(&server, "db --all --before 10 -q", Nodes::Idle)
+        .await
+        .unwrap();
+    let target = &copies(&server)[0]["spec"]["bootstrap"]["restore"]["target"];
+    assert_eq!(*target, json!({"revision": 9}));
+}
+
+#[tokio::test]
+async fn a_revision_that_the_cluster_never_had_is_looked_for_in_its_predecessors() {
+    let server = restoring(&ready());
+    let backup = backed_up()["status"]["backup"].take();
+    let db = cluster(&json!({"status": {"backup": backup}}));
+    server.with_state(|state| state.objects.insert(format!("{CLUSTERS}/db"), db));
+    run_on(&server, "db --all --before 5000 -q", Nodes::Idle)
+        .await
+        .unwrap();
+    let target = &copies(&server)[0]["spec"]["bootstrap"]["restore"]["target"];
+    assert_eq!(*target, json!({"revision": 4999}));
+}
+
 fn calls(server: &Server, method: &Method) -> usize {
     server.with_state(|state| {
         state
@@ -282,134 +353,6 @@ fn ready() -> Value {
 }
 
 #[tokio::test]
-async fn the_preview_and_the_apply_share_a_scratch_copy_which_is_then_deleted() {
-    let server = restoring(&ready());
-    let rewind = async |line: &str| {
-        let line = format!("shop/db --prefix /shop/ -q {line}");
-        run_on(&server, &line, Nodes::Idle).await.unwrap().0
-    };
-    rewind("--revision 5").await;
-    let time = "--time 2026-01-01T08:00:00Z";
-    let text = rewind(time).await;
-    assert!(text.contains("Target   shop/db-rewind-"), "{text}");
-    assert!(text.contains("writes of the 100ms before"), "{text}");
-    // The copy of the first preview has made way.
-    let [copy] = &copies(&server)[..] else {
-        panic!("{:?}", copies(&server));
-    };
-    let target = &copy["spec"]["bootstrap"]["restore"]["target"];
-    assert_eq!(*target, json!({"time": "2026-01-01T08:00:00Z"}));
-    let expiry = typed(copy).expiry().expect("a scratch copy");
-    assert!(expiry.duration_since(jiff::Timestamp::now()).as_mins() <= 60);
-
-    let directory = tempfile::tempdir().unwrap();
-    let file = directory.path().join("saved");
-    rewind(&format!(
-        "{time} --apply --cluster shop/db -f {}",
-        file.display()
-    ))
-    .await;
-    assert_eq!(calls(&server, &Method::POST), 2);
-    assert_eq!(copies(&server), [Value::Null; 0]);
-}
-
-#[tokio::test]
-async fn a_copy_whose_restore_fails_or_takes_too_long_is_deleted() {
-    let failed = condition("Stalled", "True", "RestoreFailed", "WrongKey: no key k1");
-    for (conditions, cause) in [(json!([failed]), "no key k1"), (json!([]), "within 1 s")] {
-        let server = restoring(&conditions);
-        let line = "db --all --revision 5 -q --timeout 1s";
-        let error = run_on(&server, line, Nodes::Idle).await.unwrap_err();
-        assert!(error.to_string().contains(cause), "{error}");
-        assert_eq!(calls(&server, &Method::POST), 1);
-        assert_eq!(copies(&server), [Value::Null; 0]);
-    }
-}
-
-#[tokio::test]
-async fn a_copy_that_was_not_restored_is_never_read() {
-    for (reason, cause) in [
-        ("NotRestored", "cannot be restored"),
-        ("NoArchive", "within 1 s"),
-    ] {
-        let mut conditions = ready();
-        conditions[0] = condition("Restored", "False", reason, "");
-        let line = "db --all --revision 5 -q --timeout 1s";
-        let result = run_on(&restoring(&conditions), line, Nodes::Idle).await;
-        let error = result.unwrap_err();
-        assert!(error.to_string().contains(cause), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn a_copy_whose_start_is_blocked_stays_for_the_operators_options() {
-    let server = Server::with(&[cluster(&json!({}))]);
-    server.with_state(|state| state.on_create = Some(json!({"status": start_blocked()})));
-    let line = "db --all --revision 5 -q --timeout 1s";
-    let error = run_on(&server, line, Nodes::Idle).await.unwrap_err();
-    assert!(
-        error.to_string().ends_with("the volumes are behind"),
-        "{error}"
-    );
-    assert!(error.hint().unwrap().starts_with(CHOICES));
-    assert_eq!((error.exit_code(), copies(&server).len()), (4, 1));
-}
-
-#[tokio::test]
-async fn a_copy_that_another_rewind_uses_stays() {
-    let server = restoring(&ready());
-    let rewind = async |line| run_on(&server, line, Nodes::Idle).await.unwrap();
-    rewind("db --all -q --revision 5").await;
-    server.with_state(|state| {
-        for cluster in state.objects.values_mut() {
-            let in_use = json!({"metadata": {"labels": {"standby.dev/previewed-for": null}}});
-            merge(cluster, &in_use);
-        }
-    });
-    rewind("db --all -q --revision 6").await;
-    assert_eq!(copies(&server).len(), 2);
-}
-
-/// A cluster whose `spec.bootstrap` asks for a restore.
-fn copy(name: &str, conditions: &Value) -> Value {
-    let bootstrap = json!({"restore": {"store": {"url": "s3://backups/standby"}}});
-    let status = json!({"conditions": conditions});
-    cluster(
-        &json!({"metadata": {"name": name}, "spec": {"bootstrap": bootstrap}, "status": status}),
-    )
-}
-
-fn restored(status: &str, reason: &str) -> Value {
-    json!([{"type": "Restored", "status": status, "reason": reason, "message": "why",
-        "lastTransitionTime": "2026-11-21T09:00:00Z"}])
-}
-
-#[tokio::test]
-async fn only_a_copy_that_its_restore_filled_or_that_asked_for_none_is_a_source() {
-    let live = json!({"conditions": restored("False", "NoArchive")});
-    let clusters = [
-        cluster(&json!({})),
-        cluster(&json!({"metadata": {"name": "live"}, "status": live})),
-        copy("filled", &restored("True", "Restored")),
-        copy("adopted", &restored("False", "NotRestored")),
-        copy("new", &json!([])),
-    ];
-    for (name, refusal) in [
-        ("live", None),
-        ("filled", None),
-        ("adopted", Some("is not restored: NotRestored: why")),
-        ("new", Some("has not been reported")),
-    ] {
-        let arguments = format!("db --all --from {name}");
-        match (run(&clusters, &arguments, Nodes::Idle).await, refusal) {
-            (Ok(_), None) => {}
-            (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
-            (result, _) => panic!("{name}: {result:?}"),
-        }
-    }
-}
-
-#[tokio::test]
 async fn each_refusal_names_its_cause_and_its_cure() {
     let clusters = [
         cluster(&json!({})),
@@ -419,6 +362,10 @@ async fn each_refusal_names_its_cause_and_its_cure() {
     ];
     for (line, code, part) in [
         ("db --all --revision 4791", 4, "the last is 4790"),
+        ("db --all --before 4791", 4, "the last is 4790"),
+        ("db --all --before 0x12", 2, "in decimal"),
+        ("db --all --before 1", 2, "above 1"),
+        ("site --before 12345678901234567", 2, "hexadecimal"),
         (
             "db --all --time 2026-01-01T11:00:00Z",
             4,
