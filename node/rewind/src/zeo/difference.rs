@@ -8,13 +8,13 @@ use roaring::RoaringTreemap;
 use standby_core::texts::zeo::POS_KEY_ERROR;
 use standby_diagnosis::text::escape;
 use standby_diagnosis::usage::UNKNOWN_CLASS;
-use standby_zeo_protocol::{Oid, Tid, Value, record};
+use standby_zeo_protocol::{Oid, Tid, Value, datafs, record};
 use standby_zeo_transfer::client::{Pending, Revision, TransactionId, parse};
-use standby_zeo_transfer::history::{History, Item};
+use standby_zeo_transfer::history::{History, Item, transaction_after};
 use standby_zeo_transfer::remote::{BlobState, Remote};
 use standby_zeo_transfer::{Client, ClientError, Progress};
 
-use super::session::Session;
+use super::session::{Session, Status};
 use super::time::time_of;
 use crate::limits::BATCH_OBJECTS;
 use crate::report::{Action, Sizes, Transaction};
@@ -73,6 +73,9 @@ impl Difference {
             // the cluster.
             let size = session.source_remote.size;
             candidates = difference.scan_copy(copy, size).await?;
+            difference
+                .report_omissions(&mut session.cluster, copy)
+                .await?;
         }
         candidates |= difference.scan(session).await?;
         difference.compare(session, &candidates).await?;
@@ -99,6 +102,38 @@ impl Difference {
             progress.set(bytes);
         }
         Ok(objects)
+    }
+
+    /// Warns if the cluster no longer has every later transaction. The first one is the mistake that the
+    /// user has named, so it is listed from the copy if that has it.
+    async fn report_omissions(&mut self, cluster: &mut Client, copy: &mut Client) -> Result<()> {
+        let Some(cause) = Status::of(cluster, self.last).await?.omission(self.last) else {
+            return Ok(());
+        };
+        self.report.warnings.push(format!(
+            "the list of later transactions is incomplete, because {cause}; their changes are \
+             reverted too, and the list of objects includes them"
+        ));
+        if let Some(first) = transaction_after(copy, self.target).await? {
+            let kept = transaction_after(cluster, self.target).await?;
+            if kept.is_none_or(|kept| kept.tid != first.tid) {
+                self.list(&first);
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts a transaction after the target, and lists it if the table has room.
+    fn list(&mut self, transaction: &datafs::Transaction) {
+        self.report.transaction_count += 1;
+        if self.report.transactions.len() < self.display.rows {
+            self.report.transactions.push(Transaction {
+                tid: transaction.tid.to_string(),
+                time: time_of(transaction.tid),
+                user: escape(&transaction.user),
+                description: escape(&transaction.description),
+            });
+        }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -145,17 +180,7 @@ impl Difference {
         let mut history = History::open(client, self.last.next(), last).await?;
         while let Some(item) = history.next(client).await? {
             match item {
-                Item::Transaction(transaction) => {
-                    self.report.transaction_count += 1;
-                    if self.report.transactions.len() < self.display.rows {
-                        self.report.transactions.push(Transaction {
-                            tid: transaction.tid.to_string(),
-                            time: time_of(transaction.tid),
-                            user: escape(&transaction.user),
-                            description: escape(&transaction.description),
-                        });
-                    }
-                }
+                Item::Transaction(transaction) => self.list(&transaction),
                 Item::Record(record) => {
                     changed.insert(record.oid.0);
                     bytes += record.data.map_or(0, |data| data.len() as u64);

@@ -42,6 +42,19 @@ impl Status {
         })
     }
 
+    /// Why the history may lack transactions after `tid`, which was passed to [`Status::of`].
+    pub fn omission(&self, tid: Tid) -> Option<String> {
+        if tid < self.packed {
+            Some(format!(
+                "a pack has removed those up to {}",
+                describe(self.packed)
+            ))
+        } else {
+            let hole = "the primary's history has a hole";
+            self.has_holes.then(|| hole.to_owned())
+        }
+    }
+
     /// Fails unless the state as of `tid` is complete, and no pack is about to remove parts of it.
     /// `name` is what the error calls the database.
     fn check(&self, tid: Tid, name: &str) -> Result<()> {

@@ -353,6 +353,41 @@ async fn a_copy_brings_back_what_was_deleted_and_packed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_preview_from_a_copy_says_that_packed_transactions_are_missing() {
+    let cluster = start::<Zeo>(1).await;
+    let copy = start::<Zeo>(1).await;
+    let mut copied = Site::on(&copy, 0).await;
+    copied.create().await;
+    let mistake = copied.set(0, folder([], 1)).await;
+    let mut site = Site::on(&cluster, 0).await;
+    site.create().await;
+    site.set(0, folder([], 2)).await;
+    let preview = async || {
+        let source = Source::CopyBefore(at(&Link::to(&copy)), mistake.0);
+        let options = Options {
+            apply: false,
+            allow_unrelated: true,
+            ..APPLY
+        };
+        let report = zeo::rewind(at(&Link::to(&cluster)), source, options).await;
+        report.expect("compare")
+    };
+    assert_eq!(preview().await.warnings, [""; 0]);
+
+    let all = PackOptions {
+        days: Some(0),
+        ..PackOptions::default()
+    };
+    pack(&mut site.0, &all).await.expect("pack");
+    let report = preview().await;
+    assert!(
+        matches!(&report.warnings[..], [only] if only.contains("incomplete, because a pack")),
+        "{report:?}"
+    );
+    assert_eq!(report.transactions[0].tid, mistake.to_string());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn bad_input_is_refused_before_any_write() {
     let cluster = start::<Zeo>(1).await;
     let link = Link::to(&cluster);
