@@ -159,8 +159,6 @@ pub(crate) fn expiry_after(life_ms: u64) -> String {
 fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<StandbyCluster> {
     let unusable = |why: String| Error::Usage(format!("--from-file {}: {why}", path.display()));
     let mut source = file::read(path).map_err(unusable)?;
-    // A saved status may describe an earlier cluster of this name.
-    source.status = None;
     let metadata = &mut source.metadata;
     if let Some(from) = from {
         let (given, name) = from.split_once('/').unzip();

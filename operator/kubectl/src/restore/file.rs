@@ -48,7 +48,18 @@ pub(super) fn read(path: &Path) -> Result<StandbyCluster, String> {
         let fields = unknown.join(", ");
         return Err(format!("remove or correct these unknown fields: {fields}"));
     }
-    serde_json::from_value(object).map_err(|error| error.to_string())
+    for map in ["/metadata/labels", "/metadata/annotations"] {
+        let entries = object.pointer_mut(map).and_then(Value::as_object_mut);
+        // Unlike in the spec, the API server keeps such an entry, with an empty text.
+        for (_, value) in entries.into_iter().flatten() {
+            if value.is_null() {
+                *value = "".into();
+            }
+        }
+    }
+    // A saved status may describe an earlier cluster of this name.
+    object["status"] = Value::Null;
+    serde_path_to_error::deserialize(object).map_err(|error| error.to_string())
 }
 
 /// Removes the fields without a value, and adds those that `schema` lacks to `unknown`.
@@ -64,6 +75,9 @@ fn prune(value: &mut Value, schema: &Value, path: &str, unknown: &mut Vec<String
                     None => unknown.push(path),
                 }
             }
+        }
+        (Value::Object(entries), None) if schema["additionalProperties"].is_object() => {
+            entries.retain(|_, value| !value.is_null());
         }
         (Value::Array(items), _) => {
             for (at, item) in items.iter_mut().enumerate() {

@@ -203,6 +203,37 @@ async fn restore_reads_and_writes_the_yaml_of_kubectl() {
     assert!(error.ends_with(": spec.backup.store.encryption"), "{error}");
 }
 
+#[tokio::test]
+async fn restore_takes_entries_without_a_value_and_names_a_field_of_the_wrong_type() {
+    let server = Server::with(&[]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!("restore db --from-file {}", file.path().display());
+    let empty = TYPED
+        .replace(
+            "{name: db}",
+            "{name: db, labels: {team: }, annotations: {note: }}",
+        )
+        .replace("failover:", "podMetadata: {labels: {a: , b: c}}");
+    std::fs::write(&file, empty).unwrap();
+    let printed = manifest(&server, &line).await;
+    assert_eq!(printed["metadata"]["labels"], json!({"team": ""}));
+    assert_eq!(printed["metadata"]["annotations"], json!({"note": ""}));
+    assert_eq!(printed["spec"]["podMetadata"]["labels"], json!({"b": "c"}));
+    for (right, wrong, field) in [
+        (
+            "{name: db}",
+            "{name: db, labels: {team: 7}}",
+            "metadata.labels.team",
+        ),
+        ("failover:", "instances: three", "spec.instances"),
+        (r#"url: "s3://b""#, "url: [a]", "spec.backup.store.url"),
+    ] {
+        std::fs::write(&file, TYPED.replace(right, wrong)).unwrap();
+        let error = error(&server, &line).await.to_string();
+        assert!(error.contains(&format!("{field}: invalid type")), "{error}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn restore_waits_for_a_ready_cluster_or_a_failure() {
     let restored = condition("Restored", "True", "Restored", "restored revision 7");
