@@ -1,6 +1,10 @@
 //! `backups --unowned` and `--delete`: the archives that deleted clusters have left in a store.
 //!
-//! Only a cluster's archiver can reach the store, so `standby-node archives` runs in its pod.
+//! Only pods can reach the store, so `standby-node archives` runs in a cluster's archiver, or with
+//! `--from-file` in a temporary pod.
+
+mod manifests;
+mod pod;
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -17,14 +21,17 @@ use tokio::time::timeout;
 
 use crate::cli::Backups;
 use crate::client::{ApiCall, ApiClient, items};
-use crate::cluster::{backup_spec, condition, full_name, refused};
+use crate::cluster::{backup_spec, condition, full_name, refused, replica_status};
 use crate::document::Header;
 use crate::error::{Error, Result};
 use crate::limits::{ARCHIVES_MS, ms};
+use crate::output::quoted;
 use crate::request::check_confirmation;
-use crate::restore::list_pvcs;
+use crate::restore::{list_pvcs, read_source};
 use crate::text::one_line;
 
+/// The container that has access to the store.
+const CONTAINER: &str = "backup";
 /// The archiver's flags that give access to the store, apart from `--url`.
 const STORE_FLAGS: [&str; 7] = [
     "--addressing",
@@ -46,16 +53,31 @@ pub(crate) struct ArchivesDocument {
     pub deleted: Option<String>,
     /// The archives without a cluster that remain.
     pub unowned: Vec<Summary>,
+    /// The command that deletes one of them.
+    #[serde(skip)]
+    pub command: String,
 }
 
-pub(crate) async fn run(
-    api: &ApiClient,
-    cluster: &StandbyCluster,
-    args: &Backups,
-) -> Result<ArchivesDocument> {
+pub(crate) async fn run(api: &ApiClient, args: &Backups) -> Result<ArchivesDocument> {
+    let cluster = &match &args.from_file {
+        Some(path) => read_source(path, args.cluster.as_deref(), &api.namespace)?,
+        None => api.find(args.cluster.as_deref()).await?,
+    };
     backup_spec(cluster)?;
     let namespace = cluster.namespace().unwrap_or_default();
-    let clusters = api.list(Some(&namespace)).await?;
+    let api = &ApiClient {
+        namespace: namespace.clone(),
+        ..api.clone()
+    };
+    let archives = async |delete: Option<&str>| match args.from_file {
+        Some(_) => Box::pin(pod::run(api, cluster, args.image.as_deref(), delete)).await,
+        None => exec(api, cluster, delete).await,
+    };
+    let clusters = match api.list(Some(&namespace)).await {
+        // A teardown may have removed the CRD already.
+        Err(Error::NotInstalled(_)) => Vec::new(),
+        listed => listed?,
+    };
     // A retained PVC gives its ID to the next cluster with its name, which continues the archive.
     let pvcs = list_pvcs(api, &namespace, names::LABEL_CLUSTER).await?;
     let of_pvcs =
@@ -67,9 +89,9 @@ pub(crate) async fn run(
     if let (Some(archive), Some(confirm)) = (&args.delete, &args.confirm) {
         check_confirmation(cluster, confirm)?;
         check_is_unused(archive, &owned, &clusters)?;
-        exec(api, cluster, Some(archive)).await?;
+        archives(Some(archive)).await?;
     }
-    let listed = exec(api, cluster, None).await?;
+    let listed = archives(None).await?;
     let mut unowned: Vec<Summary> =
         serde_json::from_slice(&listed).map_err(|error| Error::Api {
             what: "the list of archives".to_owned(),
@@ -80,7 +102,29 @@ pub(crate) async fn run(
         header: Header::of("Archives", cluster),
         deleted: args.delete.clone(),
         unowned,
+        command: delete_command(api, cluster, args),
     })
+}
+
+fn delete_command(api: &ApiClient, cluster: &StandbyCluster, args: &Backups) -> String {
+    let name = full_name(cluster);
+    let mut words = vec![format!("kubectl standby backups {name}")];
+    let file = args.from_file.iter().map(|path| path.display().to_string());
+    words.extend(file.map(|file| format!("--from-file={}", quoted(&file))));
+    words.extend(
+        args.image
+            .iter()
+            .map(|image| format!("--image={}", quoted(image))),
+    );
+    words.extend(api.kubectl.repeated_flags());
+    words.push(format!("--delete NAME/ID --cluster {name}"));
+    words.join(" ")
+}
+
+/// The error in the output of a failed command.
+fn cause(output: &str) -> String {
+    let cause = output.lines().find_map(|line| line.strip_prefix("error: "));
+    one_line(cause.unwrap_or(output.trim()))
 }
 
 fn check_is_unused(
@@ -101,7 +145,12 @@ fn check_is_unused(
         });
         let is_source = (status.restored_from.iter()).any(is_archive);
         let has_base = (status.backup.iter()).any(|backup| !backup.bases.is_empty());
-        is_restoring || is_source && cluster.spec.backup.is_some() && !has_base
+        let backs_up = cluster.spec.backup.is_some();
+        // Until a cluster has started, any archive may turn out to be the one that it starts from.
+        let is_undecided = status.epoch.is_none()
+            && replica_status(cluster).is_none()
+            && (backs_up || cluster.spec.bootstrap.is_some());
+        is_restoring || is_undecided || is_source && backs_up && !has_base
     };
     if owned.iter().copied().any(is_archive) {
         let why = format!("{archive} belongs to a cluster, or to its retained PVCs");
@@ -119,7 +168,7 @@ fn check_is_unused(
 /// The archiver's flags for its store, with the URL of the namespace in place of the cluster's.
 fn store_flags(pod: &Value) -> Vec<String> {
     let arguments = items(&pod["spec"]["containers"]).iter();
-    let archiver = arguments.filter(|container| container["name"] == "backup");
+    let archiver = arguments.filter(|container| container["name"] == CONTAINER);
     let arguments = archiver.flat_map(|container| items(&container["args"]));
     let flag = |argument: &Value| {
         // The operator has escaped the text for the kubelet.
@@ -141,7 +190,7 @@ async fn exec(api: &ApiClient, cluster: &StandbyCluster, delete: Option<&str>) -
     let pod: Value = api.raw(call, &path).await?;
     let finished = Command::new(&api.kubectl.program)
         .args(&api.kubectl.flags)
-        .args(["exec", "--namespace", &namespace, "--container", "backup"])
+        .args(["exec", "--namespace", &namespace, "--container", CONTAINER])
         .args([&format!("pod/{name}"), "--", "/standby-node", "archives"])
         .args(store_flags(&pod))
         .args(delete.map(|archive| format!("--delete={archive}")))
@@ -150,11 +199,7 @@ async fn exec(api: &ApiClient, cluster: &StandbyCluster, delete: Option<&str>) -
         .output();
     let message = match timeout(ms(ARCHIVES_MS), finished).await {
         Ok(Ok(output)) if output.status.success() => return Ok(output.stdout),
-        Ok(Ok(output)) => {
-            let text = String::from_utf8_lossy(&output.stderr);
-            let cause = text.lines().find_map(|line| line.strip_prefix("error: "));
-            one_line(cause.unwrap_or(text.trim()))
-        }
+        Ok(Ok(output)) => cause(&String::from_utf8_lossy(&output.stderr)),
         Ok(Err(error)) => format!("cannot run kubectl: {error}"),
         Err(_) => format!("no result within {:?}", ms(ARCHIVES_MS)),
     };

@@ -47,6 +47,8 @@ pub const REWIND_COPY_LIFE_MS: u64 = 3_600_000;
 pub const REWIND_COPY_RENEW_MS: u64 = 300_000;
 /// Timeout for listing or deleting archives. A week of log has 60,000 objects.
 pub const ARCHIVES_MS: u64 = 3_600_000;
+/// How long the temporary pod for archives may take to start, which includes pulling its image.
+pub const ARCHIVES_START_MS: u64 = 300_000;
 /// Default of `--timeout` for scrubs, which read 28 GiB an hour by default.
 pub const WAIT_SCRUB_DEFAULT: &str = "24h";
 /// Default of `--timeout` for each step of a cutover, whose checks hash all data.

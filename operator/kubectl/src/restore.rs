@@ -16,6 +16,7 @@ use serde_json::{Map, Value, json};
 use standby_api::backup::{ANNOTATION_EXPIRES_AT, ANNOTATION_RESTORE_REQUEST, LABEL_SCRATCH};
 use standby_api::{Interface, OrderOutcome, StandbyCluster, StandbyClusterSpec, names, quantity};
 
+pub(crate) use self::checks::require_objects;
 pub(crate) use self::outcome::wait;
 use crate::cli::{Format, Restore};
 use crate::client::{ApiCall, ApiClient};
@@ -156,7 +157,11 @@ pub(crate) fn expiry_after(life_ms: u64) -> String {
 
 /// Reads the `StandbyCluster` in a YAML file. `from` overrides its name, and its namespace too if
 /// it has the form `NAMESPACE/NAME`.
-fn read_source(path: &Path, from: Option<&str>, namespace: &str) -> Result<StandbyCluster> {
+pub(crate) fn read_source(
+    path: &Path,
+    from: Option<&str>,
+    namespace: &str,
+) -> Result<StandbyCluster> {
     let unusable = |why: String| Error::Usage(format!("--from-file {}: {why}", path.display()));
     let mut source = file::read(path).map_err(unusable)?;
     let metadata = &mut source.metadata;

@@ -21,7 +21,7 @@ use crate::output::{Output, note, yaml};
 use crate::resources::{Constraints, SMALL};
 
 /// The user of the node image.
-const IMAGE_USER: u32 = 65_532;
+pub(crate) const IMAGE_USER: u32 = 65_532;
 
 /// The settings that depend on the Kubernetes cluster. Unlike the policy, a patch cannot look at the pod.
 struct Platform {

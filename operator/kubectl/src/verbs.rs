@@ -63,13 +63,12 @@ async fn dispatch<W: Write>(client: &ApiClient, verb: Verb, output: &mut Output<
         Verb::Sidecar(args) => sidecar::print(client, &args, output).await?,
         Verb::Selftest(args) => return Box::pin(selftest::run(client, &args, output)).await,
         Verb::Report(args) => output.document(&Box::pin(report::report(client, &args)).await?)?,
+        Verb::Backups(args) if args.unowned || args.delete.is_some() => {
+            output.document(&Box::pin(archives::run(client, &args)).await?)?;
+        }
         Verb::Backups(args) => {
             let cluster = client.find(args.cluster.as_deref()).await?;
-            if args.unowned || args.delete.is_some() {
-                output.document(&archives::run(client, &cluster, &args).await?)?;
-            } else {
-                output.document(&BackupsDocument::new(&cluster)?)?;
-            }
+            output.document(&BackupsDocument::new(&cluster)?)?;
         }
         Verb::Restore(args) => {
             let outcome = Box::pin(restore::restore(client, &args, output)).await?;

@@ -29,14 +29,21 @@ pub struct Backups {
     /// The cluster. Optional if the namespace has exactly one.
     pub cluster: Option<String>,
     /// List the archives in the cluster's store that no cluster of its namespace owns.
-    #[arg(long, conflicts_with = "delete")]
+    #[arg(long, group = "archives")]
     pub unowned: bool,
     /// Delete one of those archives for good. Needs --cluster.
-    #[arg(long, value_name = "NAME/ID", value_parser = archive, requires = "confirm")]
+    #[arg(long, value_name = "NAME/ID", value_parser = archive, group = "archives", requires = "confirm")]
     pub delete: Option<String>,
     /// Repeat the cluster's full name, to guard against deleting from the wrong store.
     #[arg(long = "cluster", value_name = "NAMESPACE/NAME", requires = "delete")]
     pub confirm: Option<String>,
+    /// For --unowned and --delete, the manifest of a cluster that no longer exists; - is standard
+    /// input. A temporary pod then accesses its store.
+    #[arg(long, value_name = "FILE", requires = "archives")]
+    pub from_file: Option<PathBuf>,
+    /// The node image for that pod. Defaults to the manifest's spec.image.
+    #[arg(long, requires = "from_file")]
+    pub image: Option<String>,
 }
 
 /// Arguments of `restore`.

@@ -8,6 +8,7 @@ mod kubeconfig;
 mod ownership;
 mod proxy;
 pub mod report;
+pub(crate) mod temporary;
 pub mod watch;
 
 use std::collections::BTreeMap;

@@ -83,14 +83,11 @@ impl Render for ArchivesDocument {
                 super::diagnosis::bytes(archive.bytes),
             ]
         });
-        let name = self.header.full_name();
         let conclusion = if self.unowned.is_empty() {
             "Every archive of this namespace has a cluster.\n".to_owned()
         } else {
-            format!(
-                "These never expire. To delete one that no other Kubernetes uses:\n  kubectl standby \
-                 backups {name} --delete NAME/ID --cluster {name}\n"
-            )
+            let command = one_line(&self.command);
+            format!("To delete one that no other Kubernetes uses:\n  {command}\n")
         };
         sections([
             (self.deleted.as_ref()).map_or_default(|archive| format!("Deleted {archive}.\n")),

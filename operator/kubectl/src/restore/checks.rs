@@ -10,7 +10,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
 use kube::{Api, Resource, ResourceExt};
 use serde::de::DeserializeOwned;
-use standby_api::backup::{BACKUP_ROWS_MAX, CONDITION_BACKED_UP, RestorableRange, Restore};
+use standby_api::backup::{BACKUP_ROWS_MAX, CONDITION_BACKED_UP, RestorableRange, Restore, Store};
 use standby_api::{StandbyCluster, StandbyClusterStatus, names};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -99,6 +99,15 @@ pub(super) async fn references(client: &ApiClient, wanted: &StandbyCluster) -> R
     secrets.extend(auth.map(|auth| &auth.root_password_secret.name));
     secrets.extend(tls.server_secret.as_ref().map(|secret| &secret.name));
     secrets.extend(tls.client_ca_secret.as_ref().map(|secret| &secret.name));
+    require_objects(client, secrets, store).await
+}
+
+/// Fails unless `secrets` and the PVC of `store` exist.
+pub(crate) async fn require_objects(
+    client: &ApiClient,
+    secrets: Vec<&String>,
+    store: &Store,
+) -> Result<()> {
     let mut missing = Vec::new();
     for name in secrets {
         if is_missing::<Secret>(client, name).await {

@@ -1,7 +1,9 @@
-//! `backups --unowned` and `--delete`, with a script in place of `kubectl exec`.
+//! `backups --unowned` and `--delete`, with a script in place of `kubectl exec`, or a scripted pod.
 
 use clap::Parser;
-use serde_json::json;
+use http::Method;
+use k8s_openapi::api::core::v1::Pod;
+use serde_json::{Value, json};
 use standby_kubectl::cli::Arguments;
 use standby_kubectl::error::Result;
 use standby_kubectl::execute;
@@ -106,7 +108,13 @@ async fn an_archive_is_deleted_only_if_nothing_may_use_it() {
 
     let restore = |reason| json!({"conditions": [condition("Restored", "False", reason, "")]});
     let successor = json!({"restoredFrom": "beef", "backup": {"bases": []}});
-    for status in [restore("Restoring"), restore("AccessDenied"), successor] {
+    let undecided = json!({"epoch": null, "backup": null});
+    for status in [
+        restore("Restoring"),
+        restore("AccessDenied"),
+        successor,
+        undecided,
+    ] {
         let mut copy = backed_up();
         json_patch::merge(&mut copy["status"], &status);
         server.with_state(|state| state.objects.insert(format!("{CLUSTERS}/copy"), copy));
@@ -126,4 +134,178 @@ fn a_deletion_needs_one_archive_and_the_confirmation() {
         let parsed = Arguments::try_parse_from(words.chain(line.split(' ')));
         assert!(parsed.is_err(), "{line}");
     }
+}
+
+/// A namespace whose last cluster is gone, and the file with that cluster's manifest.
+struct Teardown {
+    server: Server,
+    file: tempfile::NamedTempFile,
+}
+
+impl Teardown {
+    fn new(spec: &Value) -> Self {
+        let mut cluster = backed_up();
+        json_patch::merge(&mut cluster["spec"], spec);
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, cluster.to_string()).expect("it is writable");
+        let server = server();
+        server.with_state(|state| {
+            state.objects.remove(&format!("{CLUSTERS}/db"));
+            let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s3"}});
+            state
+                .objects
+                .insert("/api/v1/namespaces/shop/secrets/s3".into(), secret);
+        });
+        let teardown = Self { server, file };
+        let listed = json!([{"name": "db", "clusterId": "c0ffee", "bytes": 2_048}]);
+        teardown.pods_are(
+            &json!({"terminated": {"exitCode": 0}}),
+            &format!("a warning\n{listed}\n"),
+        );
+        teardown
+    }
+
+    fn pods_are(&self, container: &Value, log: &str) {
+        let status = json!({"containerStatuses": [{"name": "backup", "state": container}]});
+        self.server.with_state(|state| {
+            state.on_create = Some(json!({"status": status}));
+            state.log = Some(log.to_owned());
+        });
+    }
+
+    /// Returns the output and the objects that were created, all of which must be gone again.
+    async fn run(&self, flags: &str) -> (Result<String>, Vec<Value>) {
+        let before = self.server.with_state(|state| {
+            state.calls.clear();
+            state.objects.clone()
+        });
+        let line = format!("backups --from-file {} {flags}", self.file.path().display());
+        let result = crate::verbs::run(&self.server, &line).await;
+        self.server.with_state(|state| {
+            assert_eq!(state.objects, before);
+            let posts = state
+                .calls
+                .iter()
+                .filter(|call| call.method == Method::POST);
+            (
+                result.map(|(text, _)| text),
+                posts.map(|call| call.body.clone()).collect(),
+            )
+        })
+    }
+}
+
+#[tokio::test]
+async fn the_last_clusters_archive_is_deleted_in_a_temporary_pod() {
+    let store =
+        json!({"url": "s3://backups/a$b/", "region": "eu", "encryptionSecret": {"name": "gone"}});
+    let teardown = Teardown::new(&json!({"backup": {"store": store}}));
+    teardown
+        .server
+        .with_state(|state| state.crds_missing = true);
+    let (printed, created) = teardown.run("--unowned --image node:1").await;
+    let printed = printed.unwrap();
+    assert!(printed.contains("db/c0ffee "), "{printed}");
+    assert!(
+        printed.ends_with("' --image='node:1' --delete NAME/ID --cluster shop/db\n"),
+        "{printed}"
+    );
+    let pod: Pod = serde_json::from_value(created[0].clone()).unwrap();
+    let container = &pod.spec.unwrap().containers[0];
+    assert_eq!(
+        container.args.as_ref().unwrap().join(" "),
+        "archives --url=s3://backups/a$$b/shop --region=eu --credentials-dir=/mnt/credentials"
+    );
+    assert_eq!(
+        container.security_context.as_ref().unwrap().run_as_non_root,
+        Some(true)
+    );
+
+    let (printed, created) = teardown
+        .run("--delete db/c0ffee --cluster shop/db --image node:1")
+        .await;
+    assert!(printed.unwrap().starts_with("Deleted db/c0ffee."));
+    assert!(created[0].to_string().contains("\"--delete=db/c0ffee\""));
+}
+
+#[tokio::test]
+async fn a_teardown_has_the_same_guards_and_creates_nothing_before_them() {
+    let teardown = Teardown::new(&json!({}));
+    let assert_refused = async |flags: &str, cause: &str| {
+        let (result, created) = teardown.run(flags).await;
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(cause) && created.is_empty(), "{error}");
+    };
+    assert_refused("--unowned", "--image").await;
+    assert_refused("--delete kept/k --cluster shop/db --image i", "belongs to").await;
+    assert_refused(
+        "--delete db/c0ffee --cluster test/db --image i",
+        "must match",
+    )
+    .await;
+    teardown.server.with_state(|state| {
+        state.objects.retain(|path, _| !path.contains("/secrets/"));
+        state.objects.insert(format!("{CLUSTERS}/db"), backed_up());
+    });
+    assert_refused(
+        "--delete db/c0ffee --cluster shop/db --image i",
+        "belongs to",
+    )
+    .await;
+    assert_refused("--unowned --image i", "lacks Secret s3").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_temporary_pod_that_fails_or_never_starts_names_its_cause() {
+    let teardown = Teardown::new(&json!({"image": "node:1"}));
+    for (state, cause) in [
+        (
+            json!({"terminated": {"exitCode": 1}}),
+            "exit code 1: may still run",
+        ),
+        (
+            json!({"waiting": {"message": "no such image"}}),
+            "within 300s: no such image",
+        ),
+    ] {
+        teardown.pods_are(&state, "error: may still run\n");
+        let error = teardown.run("--unowned").await.0.unwrap_err().to_string();
+        assert!(error.ends_with(cause), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_temporary_pod_gets_the_identity_and_the_egress_of_the_archiver() {
+    let identity =
+        json!({"serviceAccountAnnotations": {"role": "backups"}, "podLabels": {"use": "true"}});
+    let env = json!([{"name": "HTTPS_PROXY", "value": "proxy"}]);
+    let teardown = Teardown::new(&json!({
+        "image": "node:1",
+        "backup": {"store": {"credentialsSecret": null, "workloadIdentity": identity}},
+        "networkPolicy": {"egress": true},
+        "placement": {"tolerations": [{"key": "a"}]},
+        "podTemplate": {"spec": {"tolerations": [{"key": "b"}], "containers": [{"name": "node", "env": env}]}},
+    }));
+    let (result, created) = teardown.run("--unowned").await;
+    result.unwrap();
+    let [account, policy, pod] = &created[..] else {
+        panic!("{created:?}");
+    };
+    assert_eq!(account["metadata"]["annotations"]["role"], "backups");
+    assert_eq!(account["metadata"]["name"], "db-backup");
+    assert_eq!(pod["spec"]["serviceAccountName"], "db-backup");
+    assert_eq!(
+        pod["spec"]["tolerations"],
+        json!([{"key": "a"}, {"key": "b"}])
+    );
+    assert_eq!(pod["spec"]["containers"][0]["env"], env);
+    let labels = &pod["metadata"]["labels"];
+    assert_eq!(labels["use"], "true");
+    let selector = json!({"standby.dev/archives": labels["standby.dev/archives"]});
+    assert_eq!(policy["spec"]["podSelector"]["matchLabels"], selector);
+
+    // An account that exists is used, and stays.
+    let path = "/api/v1/namespaces/shop/serviceaccounts/db-backup";
+    (teardown.server).with_state(|state| state.objects.insert(path.into(), json!({})));
+    teardown.run("--unowned").await.0.unwrap();
 }

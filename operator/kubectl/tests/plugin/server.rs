@@ -34,6 +34,8 @@ type Reaction = Box<dyn Fn(&mut Value) + Send>;
 pub struct State {
     pub objects: BTreeMap<String, Value>,
     pub texts: BTreeMap<String, String>,
+    /// The log of every pod that has none in `texts`.
+    pub log: Option<String>,
     /// Path prefixes that return 403.
     pub forbidden: Vec<&'static str>,
     /// Whether the CRDs are missing.
@@ -145,7 +147,8 @@ impl State {
         if self.crds_missing && path.starts_with("/apis/standby.dev/") {
             return text(404, "404 page not found\n");
         }
-        if let Some(found) = self.texts.get(path) {
+        let log = self.log.as_ref().filter(|_| path.ends_with("/log"));
+        if let Some(found) = self.texts.get(path).or(log) {
             return text(200, found);
         }
         match call.method {
