@@ -156,7 +156,8 @@ spec:
         has(namespaceObject.metadata.deletionTimestamp)
       messageExpression: >-
         'the cluster is deleted, but its PVCs and CAs stay for a new cluster named ' + oldObject.metadata.name +
-        '. To delete its data too, run: kubectl -n ' + oldObject.metadata.namespace +
+        (has(oldObject.spec.backup) ? '. Its backups stay too, until `kubectl standby backups --delete` removes them' : '') +
+        '. To delete the PVCs and CAs, run: kubectl -n ' + oldObject.metadata.namespace +
         ' delete pvc,secret -l standby.dev/cluster=' + oldObject.metadata.name
 ---
 apiVersion: admissionregistration.k8s.io/v1
