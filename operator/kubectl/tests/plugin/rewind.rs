@@ -2,6 +2,7 @@
 //! are tested against real nodes in `standby-node`.
 
 mod copies;
+mod zeo;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
