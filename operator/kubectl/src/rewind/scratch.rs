@@ -12,12 +12,15 @@ use standby_api::backup::ANNOTATION_EXPIRES_AT;
 use standby_api::{OrderOutcome, StandbyCluster};
 use tokio::time::sleep;
 
+use super::flags::Target;
 use crate::cli::{Restore, Rewind};
 use crate::client::ApiClient;
-use crate::cluster::{declined, full_name, refused};
+use crate::cluster::{full_name, refused};
+use crate::document::{Header, OutcomeDocument};
 use crate::error::{Error, Result};
 use crate::limits::{REWIND_COPY_LIFE_MS, REWIND_COPY_RENEW_MS, ms};
 use crate::output::note;
+use crate::render;
 use crate::restore::{self, expiry_after};
 use crate::terminal::interrupted;
 
@@ -35,23 +38,32 @@ pub(super) struct Scratch<'a> {
 }
 
 impl<'a> Scratch<'a> {
-    /// `None` if the cluster has no backups, or the flags name no point in its history.
-    pub fn new(api: &ApiClient, cluster: &'a StandbyCluster, args: &Rewind) -> Option<Self> {
-        // A restore can stop only after a transaction, so the copy is read as of just before it.
-        let (time, tid) = (args.time, args.tid.or(args.before));
-        let has_target = time.is_some() || args.revision.is_some() || tid.is_some();
-        let subject = (cluster.uid(), time, args.revision, tid);
+    /// `None` if the cluster has no backups.
+    pub fn new(
+        api: &ApiClient,
+        cluster: &'a StandbyCluster,
+        args: &Rewind,
+        target: Target,
+    ) -> Option<Self> {
+        let (time, revision, tid) = match target {
+            Target::Time(time) => (Some(time), None, None),
+            Target::Revision(revision) => (None, Some(revision), None),
+            Target::BeforeRevision(revision) => (None, Some(revision - 1), None),
+            // A restore can stop only after a transaction, so the copy is read as of just before it.
+            Target::Tid(tid) | Target::BeforeTid(tid) => (None, None, Some(tid)),
+        };
+        let subject = (cluster.uid(), time, revision, tid);
         let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(subject) >> 32;
         let request = Restore {
             name: format!("{:.NAME_PREFIX_MAX$}-rewind-{hash:08x}", cluster.name_any()),
             time,
-            revision: args.revision,
+            revision,
             tid,
             scratch: true,
             timeout: args.timeout,
             ..Restore::default()
         };
-        (has_target && cluster.spec.backup.is_some()).then(|| Self {
+        cluster.spec.backup.is_some().then(|| Self {
             api: ApiClient {
                 namespace: cluster.namespace().unwrap_or_default(),
                 ..api.clone()
@@ -72,10 +84,19 @@ impl<'a> Scratch<'a> {
     ) -> Result<T> {
         let (api, name) = (self.api.clone(), self.request.name.clone());
         self.inform(&format!("{cause}, so a backup is restored as {name}"));
-        let mut is_restored = false;
+        let mut is_worth_keeping = false;
         let used = Box::pin(async {
-            let copy = self.restore().await?;
-            is_restored = true;
+            let (copy, outcome) = self.restore().await?;
+            // The commands of the options need the copy.
+            is_worth_keeping = outcome.outcome == OrderOutcome::Done || !outcome.options.is_empty();
+            if outcome.outcome != OrderOutcome::Done {
+                let options = render::options(&Header::of("Change", &copy), &outcome.options);
+                return Err(Error::Refused {
+                    why: format!("the backup cannot be restored: {}", outcome.reason),
+                    suggestion: options.map(|options| options + "Then repeat the rewind."),
+                });
+            }
+            self.inform(&outcome.reason);
             work(&copy).await
         });
         let result = tokio::select! {
@@ -87,7 +108,7 @@ impl<'a> Scratch<'a> {
         };
         let is_needed = match &result {
             Ok(_) => is_preview,
-            Err(error) => is_restored && matches!(error.exit_code(), 4 | 6),
+            Err(error) => is_worth_keeping && matches!(error.exit_code(), 4 | 6),
         };
         let outcome = self.release(is_needed).await.unwrap_or_else(|error| {
             Some(format!(
@@ -106,7 +127,8 @@ impl<'a> Scratch<'a> {
         }
     }
 
-    async fn restore(&self) -> Result<StandbyCluster> {
+    /// The request has a target, so a copy that has adopted old volumes ends as refused.
+    async fn restore(&self) -> Result<(StandbyCluster, OutcomeDocument)> {
         let (api, name) = (&self.api, &self.request.name);
         let (mut manifest, _) = restore::prepare(api, self.cluster.clone(), &self.request).await?;
         manifest["metadata"]["annotations"][ANNOTATION_EXPIRES_AT] =
@@ -124,19 +146,13 @@ impl<'a> Scratch<'a> {
             extend(api, &copy, None).await?;
         }
         let finished = restore::wait(api, name, self.request.timeout).await;
-        let (copy, outcome) = finished.map_err(|error| match error {
+        finished.map_err(|error| match error {
             // Unlike other requests, this one does not remain in place.
             Error::WaitTimeout { .. } => {
                 refused(error.to_string(), "remove that cause, or raise --timeout")
             }
             error => error,
-        })?;
-        if outcome.outcome != OrderOutcome::Done {
-            let why = format!("the backup cannot be restored: {}", outcome.reason);
-            return Err(declined(why));
-        }
-        self.inform(&outcome.reason);
-        Ok(copy)
+        })
     }
 
     /// Deletes the copy or marks it as idle. Returns what the user must know of a copy that stays.

@@ -203,6 +203,37 @@ async fn restore_reads_and_writes_the_yaml_of_kubectl() {
     assert!(error.ends_with(": spec.backup.store.encryption"), "{error}");
 }
 
+#[tokio::test]
+async fn restore_takes_entries_without_a_value_and_names_a_field_of_the_wrong_type() {
+    let server = Server::with(&[]);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let line = format!("restore db --from-file {}", file.path().display());
+    let empty = TYPED
+        .replace(
+            "{name: db}",
+            "{name: db, labels: {team: }, annotations: {note: }}",
+        )
+        .replace("failover:", "podMetadata: {labels: {a: , b: c}}");
+    std::fs::write(&file, empty).unwrap();
+    let printed = manifest(&server, &line).await;
+    assert_eq!(printed["metadata"]["labels"], json!({"team": ""}));
+    assert_eq!(printed["metadata"]["annotations"], json!({"note": ""}));
+    assert_eq!(printed["spec"]["podMetadata"]["labels"], json!({"b": "c"}));
+    for (right, wrong, field) in [
+        (
+            "{name: db}",
+            "{name: db, labels: {team: 7}}",
+            "metadata.labels.team",
+        ),
+        ("failover:", "instances: three", "spec.instances"),
+        (r#"url: "s3://b""#, "url: [a]", "spec.backup.store.url"),
+    ] {
+        std::fs::write(&file, TYPED.replace(right, wrong)).unwrap();
+        let error = error(&server, &line).await.to_string();
+        assert!(error.contains(&format!("{field}: invalid type")), "{error}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn restore_waits_for_a_ready_cluster_or_a_failure() {
     let restored = condition("Restored", "True", "Restored", "restored revision 7");
@@ -239,7 +270,7 @@ async fn restore_never_changes_an_existing_cluster() {
 }
 
 #[tokio::test]
-async fn only_a_successor_keeps_retention_and_protection() {
+async fn every_copy_keeps_its_volumes_and_only_a_successor_its_protection() {
     let mut cluster = backed_up();
     let spec = json!({"deletionProtection": true, "backup": {"onCreate": "RestoreIfPresent"}});
     merge(&mut cluster, &json!({"spec": spec}));
@@ -248,31 +279,29 @@ async fn only_a_successor_keeps_retention_and_protection() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, cluster_text).unwrap();
     let saved = format!("new --from-file {}", file.path().display());
-    for (arguments, policy, protection) in [
-        ("new --from db", "Delete", None),
-        (&saved, "Delete", None),
-        ("db --from db", "Retain", Some(true)),
-        ("new --from db --replaces-source", "Retain", Some(true)),
-        (&format!("{saved} --from gone"), "Retain", Some(true)),
+    for (arguments, protection) in [
+        ("new --from db", None),
+        (&saved, None),
+        ("db --from db", Some(true)),
+        ("new --from db --replaces-source", Some(true)),
+        (&format!("{saved} --from gone"), Some(true)),
     ] {
         let spec = &manifest(&server, &format!("restore {arguments}")).await["spec"];
-        assert_eq!(spec["storage"]["deletionPolicy"], policy);
+        assert_eq!(spec["storage"]["deletionPolicy"], "Retain");
         assert_eq!(spec["deletionProtection"].as_bool(), protection);
         assert_eq!(spec["backup"]["onCreate"], "RestoreIfPresent");
     }
 }
 
 #[tokio::test]
-async fn restore_refuses_the_name_of_retained_pvcs() {
+async fn restore_leaves_retained_pvcs_to_the_operator() {
     let server = with_secret(backed_up());
     let labels = json!({"standby.dev/cluster": "new"});
     let pvc = json!({"metadata": {"name": "new-1", "namespace": "shop", "labels": labels}});
     let path = "/api/v1/namespaces/shop/persistentvolumeclaims/new-1";
     server.with_state(|state| state.objects.insert(path.into(), pvc));
-    let error = error(&server, "restore new --from db --apply").await;
-    assert!(error.to_string().contains("PVC shop/new-1"), "{error}");
-    assert_eq!(error.exit_code(), 4);
-    assert!(!server.with_state(|state| state.objects.contains_key(&format!("{CLUSTERS}/new"))));
+    run(&server, "restore new --from db --apply").await.unwrap();
+    assert!(server.with_state(|state| state.objects.contains_key(&format!("{CLUSTERS}/new"))));
 }
 
 /// A cluster with everything that only one cluster can have.
