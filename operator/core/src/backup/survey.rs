@@ -37,7 +37,9 @@ impl Inputs<'_> {
     pub(super) fn survey_state(self) -> State {
         let start = &self.plan.start;
         let exit = |task: &Task| survey_result(self.observation, *task).flatten();
-        let is_open = |task: &&Task| exit(task).is_none_or(|exit| exit.survey.is_none() && exit.source.is_none());
+        let is_open = |task: &&Task| {
+            exit(task).is_none_or(|exit| exit.survey.is_none() && exit.source.is_none())
+        };
         let Some(task) = start.surveys.iter().find(is_open) else {
             return State::fails(Reason::Restoring, &start.why);
         };

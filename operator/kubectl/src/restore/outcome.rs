@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kube::ResourceExt as _;
 use standby_api::backup::CONDITION_RESTORED;
-use standby_api::reasons::{BackupReason, ConditionReason};
+use standby_api::reasons::{BackupReason, ConditionReason, Phase};
 use standby_api::{OrderOutcome, StandbyCluster, names};
 
 use super::checks::request;
@@ -14,11 +14,6 @@ use crate::cluster::{condition, true_condition};
 use crate::document::OutcomeDocument;
 use crate::error::Result;
 use crate::request::Progress;
-
-/// The reason of `Stalled` while the operator asks which data a cluster starts from.
-const START_BLOCKED: &str = "StartBlocked";
-/// The annotation with the user's answer.
-const ANNOTATION_START_FROM: &str = "standby.dev/start-from";
 
 /// Waits until the cluster is ready, its restore has failed or the operator asks for a choice. Returns
 /// the cluster with that outcome.
@@ -40,7 +35,7 @@ pub(crate) async fn wait(
 fn outcome(cluster: &StandbyCluster) -> Option<Progress> {
     let status = cluster.status.as_ref()?;
     if let Some(stalled) = true_condition(status, names::CONDITION_STALLED) {
-        if stalled.reason == START_BLOCKED {
+        if stalled.reason == Phase::StartBlocked.as_str() {
             return Some(Progress::Finished(OutcomeDocument {
                 outcome: OrderOutcome::Refused,
                 reason: stalled.message.clone(),
@@ -73,7 +68,9 @@ fn outcome(cluster: &StandbyCluster) -> Option<Progress> {
 /// Whether the cluster asks for the newest data of its own name, and no user has chosen other data.
 fn asks_for_newest_data(cluster: &StandbyCluster) -> bool {
     let metadata = &cluster.metadata;
-    let is_chosen = cluster.annotations().contains_key(ANNOTATION_START_FROM);
+    let is_chosen = cluster
+        .annotations()
+        .contains_key(names::ANNOTATION_START_FROM);
     !is_chosen
         && request(cluster).is_some_and(|request| {
             (request.name == metadata.name && request.namespace == metadata.namespace)
