@@ -7,6 +7,7 @@ pub(crate) mod list;
 pub(crate) mod mirror;
 pub(crate) mod outcome;
 pub(crate) mod restore;
+mod selection;
 mod snapshot;
 mod state;
 pub(crate) mod survey;

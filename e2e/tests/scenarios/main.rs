@@ -96,6 +96,7 @@ scenarios! {
     groups::group_home_lost: AllFailures.both_interfaces(),
     backup::backup_restore: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_on_create: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
+    backup::recovery_from_git: AllFailures.both_interfaces().timeout(support::backups::TIMEOUT),
     backup::backup_bad_input: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::rewind_time: AllFailures.etcd_only().timeout(support::backups::TIMEOUT),
     backup::restore_as_offered: Full.etcd_only().timeout(support::backups::TIMEOUT),

@@ -32,6 +32,8 @@ pub struct Neighbor {
     pub until_ms: u64,
     /// When its newest object was written, by the store's clock.
     pub stored_ms: u64,
+    /// Whether its cluster is hibernated, and so may exist although the archive does not grow.
+    pub is_hibernated: bool,
 }
 
 /// A cluster's own links, and the other archives, oldest first.
@@ -117,7 +119,7 @@ impl Kin {
             // Without this archive, nothing would show that the ones before it are superseded.
             let mut earlier = self.linked(&neighbor.links);
             let is_link = earlier.any(|(_, has_grown)| has_grown != Some(true));
-            if is_link || !superseded.contains(neighbor.id.as_str()) {
+            if is_link || neighbor.is_hibernated || !superseded.contains(neighbor.id.as_str()) {
                 return None;
             }
             // An archive is as young as any clock says, but a time from the future has no age (B7).

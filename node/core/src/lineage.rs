@@ -48,6 +48,9 @@ pub struct Origin {
     /// Another site is the home, so this data must not accept writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_demoted: bool,
+    /// The cluster has stopped its archiver on purpose, and may resume. Only archives record this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_hibernated: bool,
 }
 
 /// A new history for volumes that may lack acknowledged writes.
@@ -89,7 +92,7 @@ pub struct ArchiveSummary {
     pub last_write_ms: Option<u64>,
     /// Whether it is still written.
     pub writer: Writer,
-    /// Its cluster was restored from an archive, here or elsewhere.
+    /// Its cluster was restored from an archive, here or elsewhere, or has no record that rules that out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_restored: bool,
     /// What its cluster began with. Releases up to 0.10.0 did not record that.
@@ -131,6 +134,14 @@ pub fn mark_superseded(archives: &mut [ArchiveSummary]) {
     let is_cycle = replaced.iter().all(|is_replaced| *is_replaced);
     for (archive, is_replaced) in archives.iter_mut().zip(replaced) {
         archive.is_superseded = is_replaced && !is_cycle;
+    }
+}
+
+impl ArchiveSummary {
+    /// Whether its cluster was hibernated when it last wrote the archive.
+    #[must_use]
+    pub fn is_hibernated(&self) -> bool {
+        self.origin.iter().any(|origin| origin.is_hibernated)
     }
 }
 

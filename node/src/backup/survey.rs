@@ -6,16 +6,18 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use standby_archive::format::names::is_cluster_id;
-use standby_archive::target::{self, Choice};
+use standby_archive::replay::locate;
+use standby_archive::target::{self, Target};
 use standby_archive::{Error, Result, Store, StoreOptions, Surveyor};
 use standby_control::archive::{
     ARCHIVE_NOT_FOUND, INVALID_SNAPSHOT, SOURCE_UNREACHABLE, STORE_UNREACHABLE, SURVEYED,
+    TARGET_AMBIGUOUS,
 };
-use standby_core::Epoch;
 use standby_mirror::SourceOptions;
 
 use super::outcome::{Outcome, describe_last_write};
-use super::{Encryption, block_on, open_source, snapshot, start_logging};
+use super::selection::{SELECTION_FLAGS, Selection};
+use super::{Encryption, block_on, snapshot, start_logging};
 use crate::config::InterfaceName;
 use crate::limits::SURVEY_REACH_MS;
 use crate::logging::Logging;
@@ -25,7 +27,9 @@ use crate::replication::unix_ms;
 #[derive(Debug, Args)]
 #[group(id = "survey")]
 #[command(group(ArgGroup::new("import").args(["etcd_snapshot", "etcd_endpoints"]).requires("source")
-    .conflicts_with_all(["source_cluster_id", "history"])))]
+    .conflicts_with_all(SELECTION_FLAGS)))]
+#[command(group(ArgGroup::new("narrowed").multiple(true).requires("source")
+    .args(["source_cluster_id", "history", "base", "time", "revision", "tid"])))]
 pub struct Options {
     /// The client protocol of the new cluster.
     #[arg(long, value_enum, default_value_t = InterfaceName::Etcd)]
@@ -43,13 +47,8 @@ pub struct Options {
     #[arg(long, conflicts_with_all = ["retained", "watch"])]
     source: bool,
 
-    /// The cluster whose archive is the source.
-    #[arg(long, value_name = "ID", requires = "source")]
-    source_cluster_id: Option<String>,
-
-    /// The history of that archive.
-    #[arg(long, value_name = "EPOCH", requires = "source")]
-    history: Option<u64>,
+    #[command(flatten)]
+    selection: Selection,
 
     /// The snapshot of etcd that is the source: a file, or with --url an object.
     #[arg(long, value_name = "PATH")]
@@ -138,23 +137,24 @@ async fn archives(options: &Options, store: Store) -> Result<Outcome> {
     })
 }
 
+/// Fails if the restore would not find its target, because volumes may be deleted for it.
 async fn source_archive(options: &Options, store: Store) -> Result<Outcome> {
-    let named = options.source_cluster_id.as_deref();
+    let selection = &options.selection;
     let interface = options.interface.to_string();
     let strict = options.encryption.is_required(&options.store);
-    let (archive, _) = open_source(store, named, None, &interface, strict).await?;
-    let catalog = archive.catalog().await?;
-    let history = options.history.map(Epoch);
-    target::check_choice(
-        &catalog,
-        Choice {
-            history,
-            base: None,
-        },
-    )?;
-    let history = history.unwrap_or(catalog.end().history);
+    let (archive, _, catalog) = selection.find(store, None, &interface, strict).await?;
+    let (mut choice, mut wanted) = (selection.choice(), selection.untimed_target());
+    if let Some(time_ms) = selection.time {
+        let located = locate(&archive, &catalog, choice, time_ms, unix_ms()).await?;
+        if !located.is_certain {
+            let message = "the time is ambiguous, because a clock was wrong; use a revision or tid";
+            return Err(Error::new(TARGET_AMBIGUOUS, message));
+        }
+        (choice.history, wanted) = (Some(located.history), Target::Index(located.indexes[0]));
+    }
+    let history = target::plan(&catalog, choice, wanted)?.base.history;
     let index = catalog.histories[&history].highest_index();
-    let last_write_ms = match catalog.head(history) {
+    let last_write_ms = match catalog.head(history).filter(|_| wanted == Target::Latest) {
         Some(head) => archive.last_write_ms(&catalog, head).await?,
         None => None,
     };

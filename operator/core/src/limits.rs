@@ -66,6 +66,8 @@ pub const RECOVERY_EPOCH_MARGIN: u64 = 1_000;
 pub const JUMP_ORIGIN_MS: u64 = 1_767_225_600_000;
 /// Entries that such a history may have committed per millisecond.
 pub const JUMP_ENTRIES_PER_MS: u64 = 100;
+/// How long the result of a survey holds. While a start hangs, the name may be recovered elsewhere.
+pub const SURVEY_VALID_MS: i64 = 600_000;
 /// Maximum number of `spec.bootstrap` requests that a cluster's origin remembers.
 pub const BOOTSTRAP_KEYS_MAX: usize = 8;
 /// How long the cluster must be healthy before a switchover to a preferred node.

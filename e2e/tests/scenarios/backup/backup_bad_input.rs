@@ -98,7 +98,7 @@ async fn target_outside_the_archive(env: &TestEnv) -> Result<()> {
     })?;
     expect_no_node(&early).await?;
     let removed = early.patch_spec(&json!({"bootstrap": null})).await;
-    let is_refused = |error: &_| format!("{error:?}").contains("bootstrap is immutable");
+    let is_refused = |error: &_| format!("{error:?}").contains("bootstrap can be removed only");
     ensure(removed.as_ref().is_err_and(is_refused), || {
         format!("removing spec.bootstrap gave {removed:?}")
     })

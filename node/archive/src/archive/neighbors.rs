@@ -46,6 +46,7 @@ impl Neighbors {
                 None => archive.as_neighbor().await?,
             };
             neighbor.links = archive.links(&record, &ids).await?;
+            neighbor.is_hibernated = record.origin.is_some_and(|origin| origin.is_hibernated);
             self.listed.insert(id, neighbor.clone());
             kin.neighbors.push(neighbor);
         }
@@ -65,6 +66,7 @@ impl Archive {
             has_base,
             until_ms: catalog.ranges().last().map_or(0, |range| range.until_ms),
             stored_ms: catalog.stored_ms,
+            is_hibernated: false,
         })
     }
 

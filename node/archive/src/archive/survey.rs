@@ -159,7 +159,7 @@ impl Surveyor<'_> {
             last_epoch: (catalog.head(end.history)).map_or(end.history, |head| head.position.epoch),
             highest_revision: marks.max().filter(|_| self.has_revisions).unwrap_or(0),
             writer: one.activity.writer(now_ms),
-            was_restored: record.restored_from.is_some(),
+            was_restored: one.record.is_none() || record.restored_from.is_some(),
             replaces: record.replaces(restored_at),
             origin: record.origin,
             problem: (one.error.clone().or_else(unrestorable)).map(|error| error.message),

@@ -32,6 +32,7 @@ fn kin(own: &[&str], others: &[(&str, &[&str])]) -> Kin {
         has_base: true,
         until_ms: 1_000,
         stored_ms: 1_000,
+        is_hibernated: false,
     };
     Kin {
         links: links(own),
@@ -138,4 +139,13 @@ fn b7_no_single_clock_expires_an_archive() {
     let mut young = chain();
     young.neighbors[0].until_ms = 850_000;
     assert_eq!(due(&young, 900_000), []);
+}
+
+#[test]
+fn the_archive_of_a_hibernated_cluster_does_not_expire() {
+    let mut kin = chain();
+    let late_ms = 2_000 + POLICY.window_ms;
+    assert_eq!(due(&kin, late_ms), [Expiry::Retire("a".to_owned())]);
+    kin.neighbors[0].is_hibernated = true;
+    assert_eq!(due(&kin, late_ms), []);
 }

@@ -25,6 +25,7 @@ fn largest(number: usize, text: &str, keys: usize) -> ArchiveSummary {
                 entries: u64::MAX,
             }),
             is_demoted: true,
+            is_hibernated: true,
             ..Origin::default()
         }),
         is_superseded: true,

@@ -43,9 +43,10 @@ impl Archiver {
         }
     }
 
-    fn is_demoted(&self) -> bool {
+    /// Whether the archiver runs only to record why the backups stop.
+    fn is_suspending(&self) -> bool {
         let origin = self.options.origin.as_ref();
-        origin.is_some_and(|origin| origin.is_demoted)
+        origin.is_some_and(|origin| origin.is_demoted || origin.is_hibernated)
     }
 
     pub(super) async fn keep_records(&self) -> Infallible {
@@ -73,9 +74,9 @@ impl Archiver {
     async fn keep_origin(&self) {
         let mut retries = backoff();
         while let Err(error) = self.store_origin().await {
-            // A bucket may forbid overwriting. Only a demotion is worth failing for, because a restore
-            // that misses it starts a second home.
-            if self.is_demoted() {
+            // A bucket may forbid overwriting. Only a suspension is worth failing for, because a
+            // restore that misses it starts a second writer.
+            if self.is_suspending() {
                 self.set_failure(Task::Record, Some(error));
             } else if self.state.borrow().progress.is_listed()
                 && self.update(|state| std::mem::take(&mut state.is_origin_due))
@@ -97,7 +98,7 @@ impl Archiver {
         let record = match stored {
             Some(stored) if self.amend(stored.clone()) == stored => return Ok(()),
             Some(stored) => self.amend(stored),
-            None if self.is_demoted() && self.has_objects().await => {
+            None if self.is_suspending() && self.has_objects().await => {
                 self.description(self.options.interface)
             }
             // The record is created once a source has confirmed the interface.
@@ -105,7 +106,7 @@ impl Archiver {
         };
         self.wait_for(|state| {
             let has_no_source =
-                state.sources.is_empty() && (state.is_configured || self.is_demoted());
+                state.sources.is_empty() && (state.is_configured || self.is_suspending());
             (has_no_source || state.is_own == Some(true) && !state.has_conflict()).then_some(())
         })
         .await;

@@ -5,15 +5,15 @@ use standby_archive::replay::{locate, replay_log, restore_base};
 use standby_archive::target::{self, Choice, Plan, Target};
 use standby_archive::{Activity, Archive, Catalog, Cluster, Cursor, Error, Result, Store, rfc3339};
 use standby_control::archive::{STORE_UNREACHABLE, TARGET_AMBIGUOUS, TARGET_OUT_OF_RANGE};
+use standby_core::Index;
 use standby_core::lineage::Writer;
-use standby_core::{Epoch, Index};
 use standby_interface::{Interface, StateMachine as _};
 use standby_store::volume::Volume;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Attempt, Filled, JUMP_ORIGIN_MS, Options, empty_state};
 use crate::backup::state::describe_mark;
-use crate::backup::{open_source, standalone_archive_id, warnings};
+use crate::backup::{standalone_archive_id, warnings};
 use crate::replication::unix_ms;
 
 struct Restorer<'a, I: Interface> {
@@ -22,36 +22,6 @@ struct Restorer<'a, I: Interface> {
     choice: Choice,
     volume: &'a Volume,
     flags: &'a I::Options,
-}
-
-/// Finds the archive that holds the target, which may be a predecessor of the chosen one.
-async fn find<I: Interface>(options: &Options) -> Result<(Archive, Option<Cluster>, Catalog)> {
-    let source_id = options.source_cluster_id.as_deref();
-    let new_id = options.cluster_id.as_deref();
-    let store = Store::open(&options.store)?;
-    let strict = options.requires_encryption();
-    let (archive, cluster) = open_source(store, source_id, new_id, I::NAME, strict).await?;
-    let catalog = archive.catalog().await?;
-    // A history and a base backup belong to one archive.
-    let is_free = options.history.is_none() && options.base.is_none();
-    let earlier = match (
-        cluster.as_ref().filter(|_| is_free),
-        options.time,
-        options.mark(),
-    ) {
-        (Some(own), Some(time_ms), _) => archive.predecessor_at(own, &catalog, time_ms).await?,
-        (Some(own), _, Some(mark)) => {
-            let is_revision = options.revision.is_some();
-            archive
-                .predecessor_with(own, &catalog, mark, is_revision)
-                .await?
-        }
-        _ => None,
-    };
-    Ok(match earlier {
-        Some((archive, cluster, catalog)) => (archive, Some(cluster), catalog),
-        None => (archive, cluster, catalog),
-    })
 }
 
 /// Runs `download` while the archive is watched. `None` if the archive has grown since `activity`.
@@ -83,7 +53,7 @@ async fn unless_grown<T>(
 /// Names the source's archive in the error for a revision that both archives may have.
 fn suggest_source(error: Error, options: &Options, cluster: Option<&Cluster>) -> Error {
     match cluster.and_then(|cluster| cluster.restored_from.as_ref()) {
-        Some(id) if error.reason == TARGET_OUT_OF_RANGE && options.revision.is_some() => {
+        Some(id) if error.reason == TARGET_OUT_OF_RANGE && options.selection.revision.is_some() => {
             let hint = format!("for a revision of the cluster's source, name its archive, {id}");
             Error::new(error.reason, format!("{error}; {hint}"))
         }
@@ -96,7 +66,9 @@ pub(super) async fn fill<I: Interface>(
     volume: &Volume,
     flags: &I::Options,
 ) -> Result<Attempt<I::Machine>> {
-    let (archive, cluster, catalog) = find::<I>(options).await?;
+    let (store, new_id) = (Store::open(&options.store)?, options.cluster_id.as_deref());
+    let found = (options.selection).find(store, new_id, I::NAME, options.requires_encryption());
+    let (archive, cluster, catalog) = found.await?;
     let activity = if options.unless_in_use {
         Some(archive.activity(cluster.as_ref(), &catalog).await?)
     } else {
@@ -105,10 +77,7 @@ pub(super) async fn fill<I: Interface>(
     let mut restorer = Restorer::<I> {
         catalog,
         archive: archive.clone(),
-        choice: Choice {
-            history: options.history.map(Epoch),
-            base: options.base,
-        },
+        choice: options.selection.choice(),
         volume,
         flags,
     };
@@ -159,9 +128,9 @@ pub(super) async fn fill<I: Interface>(
 impl<I: Interface> Restorer<'_, I> {
     /// Restores the target that `options` name.
     async fn run(&mut self, options: &Options) -> Result<(I::Machine, Plan)> {
-        let target = match options.time {
+        let target = match options.selection.time {
             Some(time_ms) => self.resolve(time_ms).await?,
-            None => options.mark().map_or(Target::Latest, Target::Mark),
+            None => options.selection.untimed_target(),
         };
         let (mut machine, plan) = self.start(target).await?;
         replay_log(&self.archive, &plan, &mut machine).await?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, ValueEnum};
-use standby_archive::{BaseId, Error, Result, StoreOptions};
+use standby_archive::{Error, Result, StoreOptions};
 use standby_control::archive::UNLESS_IN_USE_VARIABLE;
 use standby_interface::units::parse_size;
 use standby_interface::{LEVEL_MAX, cgroup_memory_limit};
@@ -11,6 +11,7 @@ use standby_mirror::{Omissions, SourceOptions};
 use standby_store::volume::LEVEL_MIN;
 
 use crate::backup::Encryption;
+use crate::backup::selection::{SELECTION_FLAGS, Selection};
 use crate::config::InterfaceName;
 use crate::file_system::FileSystemOptions;
 use crate::interfaces::{EtcdOptions, Quota, ZeoOptions};
@@ -19,9 +20,7 @@ use crate::logging::Logging;
 /// The flags of `restore`.
 #[derive(Debug, Args)]
 #[group(id = "restore")]
-#[command(group(ArgGroup::new("import").args(["etcd_snapshot", "etcd_endpoints"]).conflicts_with_all([
-    "target", "source_cluster_id", "history", "base"
-])))]
+#[command(group(ArgGroup::new("import").args(["etcd_snapshot", "etcd_endpoints"]).conflicts_with_all(SELECTION_FLAGS)))]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Options {
     /// The new node's data directory. It must be empty, or hold an unfinished restore.
@@ -40,31 +39,8 @@ pub struct Options {
     #[arg(long, value_name = "ID")]
     pub(super) cluster_id: Option<String>,
 
-    /// The cluster whose archive to restore. Default: the only one at --url that no other cluster has
-    /// replaced.
-    #[arg(long, value_name = "ID")]
-    pub(super) source_cluster_id: Option<String>,
-
-    /// Restore from this history: 0, or the epoch of a forced promotion.
-    #[arg(long, value_name = "EPOCH")]
-    pub(super) history: Option<u64>,
-
-    /// Start from this base backup. Default: the newest readable one before the target.
-    #[arg(long, value_name = "NAME", value_parser = base)]
-    pub(super) base: Option<BaseId>,
-
-    /// Restore nothing that was written after this time, such as 2026-12-24T18:00:00Z. The last
-    /// 100 ms before it may be left out too. Default: the end of the archive.
-    #[arg(long, group = "target", value_parser = time)]
-    pub(super) time: Option<u64>,
-
-    /// Restore up to and including this etcd revision.
-    #[arg(long, group = "target")]
-    pub(super) revision: Option<u64>,
-
-    /// Restore up to and including this ZEO transaction, given in hexadecimal.
-    #[arg(long, group = "target", value_parser = tid)]
-    tid: Option<u64>,
+    #[command(flatten)]
+    pub(super) selection: Selection,
 
     /// Import this snapshot of etcd instead of an archive: a file, or with --url an object.
     #[arg(long, value_name = "PATH")]
@@ -143,20 +119,6 @@ pub(super) enum Revisions {
     Keep,
 }
 
-fn base(text: &str) -> Result<BaseId, &'static str> {
-    BaseId::parse(text).ok_or("must be a name that `standby-node backups` lists")
-}
-
-fn time(text: &str) -> Result<u64, &'static str> {
-    let time = standby_core::input::time(text, jiff::Timestamp::now())?;
-    u64::try_from(time.as_millisecond()).map_err(|_| "must not be before 1970")
-}
-
-fn tid(text: &str) -> Result<u64, &'static str> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
-    u64::from_str_radix(digits, 16).map_err(|_| "must be up to 16 hexadecimal digits")
-}
-
 fn quota(text: &str) -> Result<Quota, String> {
     match text {
         "half-disk" => Ok(Quota::HalfDisk),
@@ -168,10 +130,10 @@ impl Options {
     pub(super) fn check(&self) -> Result<()> {
         let is_zeo = self.interface == InterfaceName::Zeo;
         for (flag, is_wrong) in [
-            ("--revision", is_zeo && self.revision.is_some()),
+            ("--revision", is_zeo && self.selection.revision.is_some()),
             ("--etcd-snapshot", is_zeo && self.etcd_snapshot.is_some()),
             ("--etcd-endpoints", is_zeo && self.source.is_given()),
-            ("--tid", !is_zeo && self.tid.is_some()),
+            ("--tid", !is_zeo && self.selection.tid.is_some()),
             ("--zeo-blob-dir", !is_zeo && self.zeo_blob_dir.is_some()),
         ] {
             if is_wrong {
@@ -207,10 +169,6 @@ impl Options {
     /// The format level of the new volume.
     pub(super) fn level(&self) -> u32 {
         self.format_level.unwrap_or(0).max(LEVEL_MIN)
-    }
-
-    pub(super) fn mark(&self) -> Option<u64> {
-        self.revision.or(self.tid)
     }
 
     pub(super) fn etcd(&self) -> EtcdOptions {

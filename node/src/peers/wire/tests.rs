@@ -224,7 +224,8 @@ fn extensions_keep_their_encoding() {
 
 #[test]
 fn the_features_in_a_hello_of_0_10_0_are_skipped() {
-    let hello = b"\x0a\x18\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01\x52\x03zeo\x58\x05";
+    let hello =
+        b"\x0a\x18\x0a\x01c\x12\x06\x0a\x01b\x12\x012\x22\x00\x32\x00\x48\x01\x52\x03zeo\x58\x05";
     let supports = Extension::Supports(Capabilities { level_max: 5 });
     let decoded = decode(Bytes::from_static(hello));
     assert!(matches!(decoded, Ok(Packet::Extended(Message::Hello(_), with)) if with == supports));

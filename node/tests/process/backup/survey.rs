@@ -5,6 +5,7 @@ use std::fs;
 use etcd_client::Client;
 use standby_control::archive::{
     ARCHIVE_CONFLICT, ARCHIVE_IN_USE, ARCHIVE_NOT_FOUND, RESTORED, STORE_UNREACHABLE, SURVEYED,
+    TARGET_OUT_OF_RANGE,
 };
 use standby_core::lineage::{ArchiveSummary, Survey, Writer};
 use standby_node::replication::unix_ms;
@@ -230,4 +231,28 @@ async fn a_fingerprint_is_that_of_the_restore_until_the_source_takes_a_write() {
             seen.push(surveyed["source"].clone());
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survey_refuses_a_target_that_the_restore_would_not_find() {
+    let bucket = Bucket::new();
+    let (cluster, archiver, mut writer) = archived::<Client>(&bucket, 1, &[]).await;
+    create_all(&mut writer, 0..3).await;
+    archiver.catch_up(&cluster).await.expect("archived");
+    for time in ["--time=2001-01-01T00:00:00Z", "--time=2101-01-01T00:00:00Z"] {
+        let surveyed = bucket.run::<Client>("survey", &["--source", time]).await;
+        surveyed.assert(TARGET_OUT_OF_RANGE, "");
+    }
+    let surveyed = bucket.run::<Client>("survey", &["--source", "--revision=3"]);
+    assert!(surveyed.await.json["source"].is_string());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_archive_with_a_damaged_record_may_have_been_restored() {
+    let bucket = Bucket::new();
+    let (_cluster, archiver, _writer) = archived::<Client>(&bucket, 1, &[]).await;
+    stop(archiver).await;
+    assert!(!only(&bucket, &[]).await.was_restored);
+    fs::write(bucket.scratch("bucket/loopback/cluster"), "torn").expect("write");
+    assert!(only(&bucket, &[]).await.was_restored);
 }

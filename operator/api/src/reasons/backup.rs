@@ -8,8 +8,8 @@ string_enum! {
         Archiving = "Archiving",
         /// `BackedUp`, with status `Unknown`: the cluster is hibernated or a replica cluster.
         Suspended = "Suspended",
-        /// `BackedUp`: the site was demoted, and its archive does not record that yet.
-        RecordingDemotion = "RecordingDemotion",
+        /// `BackedUp`: the cluster was demoted or hibernated, and its archive does not record that yet.
+        Suspending = "Suspending",
         /// `BackedUp`: the cluster is starting, or the first base backup is not complete.
         AwaitingFirstBackup = "AwaitingFirstBackup",
         /// `BackedUp`: the archiver does not run, or does not report.

@@ -27,9 +27,10 @@ pub struct ArchiverConfig {
 impl Inputs<'_> {
     /// The state of `BackedUp` while no backups are taken on purpose.
     pub(super) fn suspension(self) -> Option<State> {
-        let message = if self.records_demotion() {
-            let message = "the archive does not record yet that this site was demoted";
-            return Some(State::fails(BackupReason::RecordingDemotion, message));
+        let message = if self.records_suspension() {
+            let message =
+                "the archive does not record yet that the cluster is demoted or hibernated";
+            return Some(State::fails(BackupReason::Suspending, message));
         } else if self.cluster.sites.is_replica() {
             "a replica cluster takes no backups until it is promoted"
         } else if self.plan.phase == Phase::Hibernated {
@@ -40,9 +41,9 @@ impl Inputs<'_> {
         Some(State::fails(BackupReason::Suspended, message))
     }
 
-    /// Whether the archiver of a demoted site must still store its origin. Otherwise a restore would take
-    /// the site for the home.
-    fn records_demotion(self) -> bool {
+    /// Whether the archiver must still store why it stops. Otherwise the next cluster of this name would
+    /// take a demoted site for the home, and a hibernated cluster for a lost one.
+    fn records_suspension(self) -> bool {
         let was_archiving = self.previous_condition(Aspect::Backups).is_some()
             && !self.had(Aspect::Backups, BackupReason::Suspended);
         let is_stored = || {
@@ -51,7 +52,14 @@ impl Inputs<'_> {
             let hash = wanted.as_ref().and_then(TaskObjects::built_from);
             pod.is_some_and(|pod| pod.built_from.as_ref() == hash) && self.catalog().is_some()
         };
-        self.cluster.sites.closure().is_some() && was_archiving && !is_stored()
+        let is_suspended = self.cluster.sites.closure().is_some() || self.is_hibernated_home();
+        is_suspended && was_archiving && !is_stored()
+    }
+
+    fn is_hibernated_home(self) -> bool {
+        self.plan.phase == Phase::Hibernated
+            && !self.cluster.sites.is_replica()
+            && self.prerequisite().is_none()
     }
 
     fn archiver_pod(self) -> Option<TaskObjects> {
@@ -70,10 +78,14 @@ impl Inputs<'_> {
     /// What the archive must record about the cluster's data.
     fn origin(self) -> Origin {
         let record = self.plan.start.record.as_ref();
-        record.map_or_else(
+        let recorded = record.map_or_else(
             || start::stored_origin(self.observation),
             |record| record.origin.clone(),
-        )
+        );
+        Origin {
+            is_hibernated: self.is_hibernated_home(),
+            ..recorded
+        }
     }
 
     /// The state of `BackedUp` while the cluster is not ready for an archiver.
@@ -121,7 +133,7 @@ impl Pass<'_> {
             |cluster: &_| backup::archiver(cluster, archive, restored_from.as_deref(), &origin);
         if inputs.suspension().is_some() {
             status.base_due_since = None;
-            if inputs.records_demotion() {
+            if inputs.records_suspension() {
                 self.plan.config = Some(ArchiverConfig::default());
                 return self.keep_running(Task::Archive, wanted, inputs.report().is_some());
             }

@@ -46,7 +46,7 @@ impl Pass<'_> {
             Reason::Archiving => self.emit(EventReason::Archiving, state.message),
             // A failed verification has an Event of its own.
             Reason::Suspended
-            | Reason::RecordingDemotion
+            | Reason::Suspending
             | Reason::AwaitingFirstBackup
             | Reason::VerificationFailed => {}
             reason => self.emit(

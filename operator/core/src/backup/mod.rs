@@ -173,7 +173,7 @@ impl BackupSupervisor {
             }
         }
         pass.status.backup = Some(backup);
-        if inputs.plan.phase != Phase::Hibernated {
+        if inputs.plan.phase != Phase::Hibernated || inputs.pod(Task::Archive).is_some() {
             pass.plan.requeue_after = Some(Micros::from_millis(limits::POLL_MS));
         }
     }

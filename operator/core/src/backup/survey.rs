@@ -93,7 +93,7 @@ impl Pass<'_> {
             return;
         };
         match survey_result(inputs.observation, task) {
-            None => self.delete(task, "the spec or the volumes have changed"),
+            None => self.delete(task, "its result is out of date"),
             Some(Some(exit)) if exit.succeeded => {}
             Some(_) if pod.host_down => self.delete(task, "its host is down"),
             Some(_) => self.delete_if_obsolete(task, pod, &wanted),

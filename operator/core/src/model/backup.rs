@@ -80,6 +80,9 @@ pub struct Exit {
     /// The kernel killed the process for lack of memory, before it could give a reason.
     #[serde(skip)]
     pub is_out_of_memory: bool,
+    /// When it exited, by its host's clock.
+    #[serde(skip)]
+    pub at: Option<Timestamp>,
     /// The cause of a failure, in `CamelCase`. Empty if the process gave none.
     pub reason: String,
     /// What was done, or why it failed.

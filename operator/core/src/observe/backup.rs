@@ -62,7 +62,10 @@ fn last_exit(container: &ContainerStatus) -> Option<Exit> {
     let end = states.find_map(|state| state.as_ref()?.terminated.as_ref())?;
     let cause = end.reason.as_deref().unwrap_or("terminated");
     let text = end.message.as_deref().unwrap_or_default();
-    Some(Exit::parse(end.exit_code, cause, text))
+    Some(Exit {
+        at: end.finished_at.as_ref().map(|time| time.0),
+        ..Exit::parse(end.exit_code, cause, text)
+    })
 }
 
 #[cfg(test)]

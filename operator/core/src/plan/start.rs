@@ -58,7 +58,7 @@ impl Planner<'_> {
                     }
                 }
                 None if pvc.is_usable() => {
-                    self.create_pod(name, "it reports what its volume holds")
+                    self.create_pod(name, "it reports what its volume holds");
                 }
                 None => {}
             }

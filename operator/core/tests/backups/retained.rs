@@ -29,7 +29,7 @@ fn over_volumes(spec: Value, hash: Option<&str>, record: Option<&str>) -> World 
         pvc.bootstrap = hash.map(String::from);
         pvc.record = record.map(|text| OriginRecord {
             pvc_uid: pvc.uid.clone(),
-            ..serde_json::from_str(text).unwrap()
+            ..serde_json::from_str(text).expect("a result")
         });
     }
     world.pass();
@@ -43,7 +43,7 @@ fn commands(world: &World) -> Vec<&str> {
         .iter()
         .flat_map(|option| &option.command);
     commands
-        .map(|command| command.split_once("start-from=").unwrap().1)
+        .map(|command| command.split_once("start-from=").expect("a choice").1)
         .collect()
 }
 

@@ -46,18 +46,7 @@ impl World {
         }
         self.archive(1 - at);
         let before = self.survey(at);
-        let spec = serde_json::from_value(self.manifest.clone()).expect("a spec");
-        self.store.last_restored = None;
-        self.kubernetes[at].is_applied = true;
-        let sim = self.sim(at);
-        sim.recreate_cluster();
-        (sim.resource.spec, sim.view) = (spec, view);
-        // A choice that is kept in Git is applied with every later cluster.
-        let annotations = sim.resource.metadata.annotations.get_or_insert_default();
-        annotations.retain(|key, _| key == "standby.dev/start-from");
-        sim.acknowledged.clear();
-        sim.clear_transcript();
-
+        self.submit(at, view);
         let Some(has_chosen) = self.await_start(at, &before) else {
             return self.delete(at);
         };
@@ -74,6 +63,21 @@ impl World {
         for _ in 0..SERVING_STEPS {
             self.step(at, true);
         }
+    }
+
+    /// Creates the resource from the manifest.
+    pub fn submit(&mut self, at: usize, view: Option<Box<StandbyView>>) {
+        let spec = serde_json::from_value(self.manifest.clone()).expect("a spec");
+        self.store.last_restored = None;
+        self.kubernetes[at].is_applied = true;
+        let sim = self.sim(at);
+        sim.recreate_cluster();
+        (sim.resource.spec, sim.view) = (spec, view);
+        // A choice that is kept in Git is applied with every later cluster.
+        let annotations = sim.resource.metadata.annotations.get_or_insert_default();
+        annotations.retain(|key, _| key == "standby.dev/start-from");
+        sim.acknowledged.clear();
+        sim.clear_transcript();
     }
 
     fn survey(&self, at: usize) -> Before {
@@ -156,7 +160,9 @@ impl World {
                 check_nothing_is_deleted(sim, before);
             }
             let options = sim.status().options.iter();
-            self.offers = options.flat_map(|option| option.command.clone()).collect();
+            self.offers = options
+                .filter_map(|option| option.command.clone())
+                .collect();
             let offers_volumes = self.offers.iter().any(|offer| offer.contains("volumes@"));
             if self.store.is_unreachable {
                 let has_volumes = !before.volumes.is_empty();

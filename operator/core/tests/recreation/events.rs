@@ -272,7 +272,7 @@ fn drop_unclaimed_volumes(sim: &mut Sim) {
     let claimed: Vec<_> = sim
         .pvcs
         .values()
-        .flat_map(|pvc| pvc.volume.clone())
+        .filter_map(|pvc| pvc.volume.clone())
         .collect();
     sim.volumes.retain(|id, _| claimed.contains(id));
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use k8s_openapi::api::core::v1::{Container, Pod, PodStatus};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use standby_core::lineage::{ArchiveSummary, End, Origin, Survey, Writer};
 use standby_core::{Epoch, Index};
@@ -36,6 +37,7 @@ pub struct Store {
     pub is_unreachable: bool,
     /// The writes of the etcd or the other cluster that a migration copies.
     pub source: Vec<Write>,
+    pub is_source_down: bool,
     /// The times that `spec.bootstrap` has named, each with the writes until then.
     pub times: Vec<(String, Vec<Write>)>,
     /// The archive that the other Kubernetes keeps writing.
@@ -94,6 +96,9 @@ impl Store {
                 _ if self.is_unreachable && command.flag("url").is_some() => {
                     Err(json!({"reason": "StoreUnreachable", "message": "no answer"}))
                 }
+                _ if command.flag("etcd-endpoints").is_some() && self.is_source_down => {
+                    Err(json!({"reason": "SourceUnreachable", "message": "no answer"}))
+                }
                 "survey" if command.flag("source").is_some() => {
                     Ok(json!({"reason": "Surveyed", "source": self.fingerprint(&command)}))
                 }
@@ -105,7 +110,10 @@ impl Store {
                 Ok(outcome) => (0, outcome.to_string()),
                 Err(outcome) => (1, outcome.to_string()),
             };
-            let container = container_status(CONTAINER, Some((code, Some(message))));
+            let mut container = container_status(CONTAINER, Some((code, Some(message))));
+            let state = container.state.as_mut().expect("a state");
+            let end = state.terminated.as_mut().expect("an exit");
+            end.finished_at = Some(Time(sim.operator.moment().wall));
             pod.status = Some(PodStatus {
                 phase: result.is_ok().then(|| "Succeeded".to_owned()),
                 container_statuses: Some(vec![container]),

@@ -116,11 +116,11 @@ impl Actor {
     /// Passes the cached resource to the reconciler. One that cannot be deserialized gets a placeholder spec.
     pub(super) fn load_spec(
         &mut self,
-        cached: Result<StandbyCluster, Box<InvalidCluster>>,
+        stored: Result<StandbyCluster, Box<InvalidCluster>>,
     ) -> StandbyCluster {
         let context = &self.context;
         let key = &self.key;
-        let (resource, decode_error) = match cached {
+        let (resource, decode_error) = match stored {
             Ok(resource) => (resource, None),
             Err(invalid) => {
                 let invalid = *invalid;

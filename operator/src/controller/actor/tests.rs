@@ -12,12 +12,7 @@ use standby_operator_core::resources::pki::Authority;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::http::Readiness;
-use crate::k8s::cache::Caches;
-use crate::k8s::cache::view_watermark::ViewWatermarks;
-use crate::test_support::{
-    Server, context, context_with, failure, key, labeled, mock_client, serve, storing_context,
-};
+use crate::test_support::{Server, context, failure, key, labeled, serve, storing_context};
 
 fn resource() -> StandbyCluster {
     serde_json::from_value(json!({

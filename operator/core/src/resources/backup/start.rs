@@ -100,7 +100,7 @@ pub fn restore(
     pvc_uid: &str,
 ) -> Option<TaskObjects> {
     let (store, revisions, command) = if let Some(restore) = &bootstrap.restore {
-        let command = restore_command(cluster, restore);
+        let command = on_archive("restore", cluster, restore);
         (Some(&restore.store), restore.revisions, command)
     } else if let Some(source) = &bootstrap.etcd {
         let mut command = Command::on_etcd("restore", source);
@@ -135,7 +135,7 @@ pub fn restore_archive(
     let requested = requested.and_then(|bootstrap| latest_request(cluster, bootstrap));
     let mut restore = requested.map_or_else(|| Restore::new(archive.store.clone()), Clone::clone);
     restore.cluster_id = Some(id.to_owned());
-    let mut command = restore_command(cluster, &restore);
+    let mut command = on_archive("restore", cluster, &restore);
     command.switch("unless-in-use", unless_in_use);
     let store = Some(&restore.store);
     let mut objects = fill_first_node(cluster, command, store, restore.revisions, pvc_uid);
@@ -206,18 +206,13 @@ fn source_directory(cluster: &ValidatedCluster, restore: &Restore) -> String {
     format!("/{namespace}/{name}")
 }
 
-/// Starts the command `verb` on the archive that `restore` names.
+/// Starts the command `verb` on the archive and the target that `restore` names.
 fn on_archive(verb: &str, cluster: &ValidatedCluster, restore: &Restore) -> Command {
     let directory = source_directory(cluster, restore);
     let mut command = Command::new(verb, cluster, &restore.store, &directory);
     command.optional("source-cluster-id", restore.cluster_id.as_ref());
     command.require_encryption(&restore.store);
     command.optional("history", restore.history);
-    command
-}
-
-fn restore_command(cluster: &ValidatedCluster, restore: &Restore) -> Command {
-    let mut command = on_archive("restore", cluster, restore);
     let target = restore.target.clone().unwrap_or_default();
     command.optional("time", target.time);
     command.optional("revision", target.revision);

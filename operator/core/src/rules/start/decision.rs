@@ -61,6 +61,11 @@ fn without_volumes(found: &Findings<'_>) -> Step<(Candidate, &'static str)> {
     if archive.writer == Writer::Running {
         return ask(format!("another cluster still writes the archive {id}"));
     }
+    if archive.is_hibernated() {
+        return ask(format!(
+            "the archive {id} is that of a hibernated cluster, which may resume"
+        ));
+    }
     if archive
         .origin
         .as_ref()
@@ -117,8 +122,9 @@ fn with_volumes(found: &Findings<'_>, volumes: &Volumes) -> Step<(Candidate, &'s
             "no volume is left that had every acknowledged write, and the archive has as many",
         );
     }
-    if volumes.are_copies && own.is_some_and(|own| own.writer != Writer::Stopped) {
-        return ask("the volumes are copies, and their original still writes its archive");
+    let is_in_use = |own: &ArchiveSummary| own.writer != Writer::Stopped || own.is_hibernated();
+    if volumes.are_copies && own.is_some_and(is_in_use) {
+        return ask("the volumes are copies, and their original still uses its archive");
     }
     adopt
 }

@@ -1,11 +1,13 @@
 //! What exists under the name of a new cluster, and how the candidates relate to each other.
 
+use jiff::SignedDuration;
 use standby_api::backup::OnCreate;
 use standby_api::reasons::BackupReason;
-use standby_core::lineage::{ArchiveSummary, End, Origin, SOURCE_FROZEN, Survey, Writer};
+use standby_core::lineage::{ArchiveSummary, End, Origin, Survey, Writer};
 use standby_core::{Epoch, Position};
 
 use super::origin::newest_record;
+use crate::limits::SURVEY_VALID_MS;
 use crate::model::{
     BootstrapRequest, Exit, NodeFacts, NodeReport, Observation, PodFacts, Source, StartFacts,
 };
@@ -84,7 +86,7 @@ pub(crate) fn survey_subject(observation: &Observation) -> Option<Retained> {
 }
 
 /// How the pod of the survey `task` last exited. The outer `None` means that there is no such pod, or
-/// that it was made for another spec or for other volumes.
+/// that it was made for another spec, for other volumes, or too long ago.
 #[expect(
     clippy::option_option,
     reason = "a current pod may not have exited yet"
@@ -108,8 +110,12 @@ pub(crate) fn survey_result(observation: &Observation, task: Task) -> Option<Opt
         let are_copies = wanted.as_ref().is_some_and(|wanted| wanted.are_copies);
         choice(observation).is_some() || is_for(true) || is_for(are_copies)
     };
-    let is_current =
-        pod.built_from.is_some() && pod.built_from.as_ref() == facts.survey_hashes.get(&task);
+    let ended = (pod.exit.as_ref()).and_then(|exit| exit.at.filter(|_| exit.succeeded));
+    let age = ended.map(|at| observation.wall.duration_since(at.max(pod.created_at)));
+    let has_expired = age > Some(SignedDuration::from_millis(SURVEY_VALID_MS));
+    let is_current = pod.built_from.is_some()
+        && pod.built_from.as_ref() == facts.survey_hashes.get(&task)
+        && (!has_expired || choice(observation).is_some());
     (is_current && (task != Task::Survey || suits_volumes())).then_some(pod.exit.as_ref())
 }
 
@@ -393,19 +399,20 @@ impl<'a> Findings<'a> {
         }
     }
 
-    /// Whether the source has taken writes since the request was met.
+    /// Whether the source may have taken writes since the request was met.
     pub fn has_source_moved(&self) -> Lookup<bool> {
         let recorded = self
             .rival_origin()
             .and_then(|origin| origin.source.as_deref());
         match &self.source {
             Lookup::Pending => Lookup::Pending,
-            // A cutover freezes its source, which is then meant to be stopped.
-            Lookup::Failed(_) if recorded == Some(SOURCE_FROZEN) => Lookup::Found(false),
             Lookup::Failed(message) => Lookup::Failed(message.clone()),
             Lookup::Found(source) => {
+                // Archives expire, but a missing snapshot says nothing about its etcd.
+                let is_import =
+                    (self.request()).is_some_and(|request| request.source == Source::Etcd);
                 let found = source.fingerprint.as_deref();
-                Lookup::Found(found.is_some() && found != recorded)
+                Lookup::Found(found.map_or(is_import, |found| Some(found) != recorded))
             }
         }
     }

@@ -79,7 +79,7 @@ fn offer_volumes(found: &Findings<'_>, volumes: &Volumes) -> Offer {
         Request::Met => {}
         Request::MetThen if is_unchanged => {}
         Request::MetThen => {
-            lacks.push("any later writes of the source of spec.bootstrap".to_owned())
+            lacks.push("any later writes of the source of spec.bootstrap".to_owned());
         }
         Request::New | Request::Doubtful => lacks.push("the data of spec.bootstrap".to_owned()),
     }
@@ -118,6 +118,8 @@ fn offer_archive(
     );
     if archive.writer == Writer::Running {
         lacks.push("the next writes of the cluster that still runs".to_owned());
+    } else if archive.is_hibernated() {
+        lacks.push("the next writes of the hibernated cluster, if it still exists".to_owned());
     } else if archive.origin.iter().any(|origin| origin.is_demoted) {
         lacks.push("the writes of the other site, and BOTH SITES then accept writes".to_owned());
     } else {

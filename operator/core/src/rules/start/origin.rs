@@ -230,7 +230,7 @@ fn jump(observation: &Observation, found: &Findings<'_>, above: Epoch) -> Jump {
     let now_ms = u64::try_from(observation.wall.as_millisecond()).unwrap_or_default();
     let elapsed_ms = now_ms.saturating_sub(JUMP_ORIGIN_MS);
     let archives = found.all_archives();
-    let archived =
+    let highest =
         archives.map(|archive| archive.highest_revision.saturating_add(archive.end.index.0));
     Jump {
         epoch: Epoch(
@@ -239,7 +239,7 @@ fn jump(observation: &Observation, found: &Findings<'_>, above: Epoch) -> Jump {
                 .saturating_add(RECOVERY_EPOCH_MARGIN)
                 .max(elapsed_ms / 1_000),
         ),
-        entries: (archived.max().unwrap_or(0))
+        entries: (highest.max().unwrap_or(0))
             .saturating_add(elapsed_ms.saturating_mul(JUMP_ENTRIES_PER_MS)),
     }
 }
