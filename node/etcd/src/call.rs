@@ -38,7 +38,7 @@ pub(crate) use frames::Frames;
 pub(crate) use inbound::read_ahead;
 pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;
-pub(crate) use reading::Effort;
+pub(crate) use reading::{Effort, Reserved};
 use sending::Sending;
 pub(crate) use throttle::Throttled;
 
@@ -170,7 +170,7 @@ impl Call {
     }
 
     /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.
-    /// They take over the memory that the last [`Call::read`] reserved, if any.
+    /// They take over the memory of [`Call::hold_for_next_message`], if any.
     ///
     /// Only one message can be queued, so the body must return from its poll before the next call.
     pub(crate) fn send(&self, bytes: Pieces, reload: Option<Reload>) {
@@ -178,9 +178,10 @@ impl Call {
         self.register();
     }
 
-    /// Holds `memory` until the next [`Call::send`] takes it over.
+    /// Holds `memory` until the next message takes it over. Nothing can evict it meanwhile, so the
+    /// caller must pass on that message without waiting.
     pub(crate) fn hold_for_next_message(&self, memory: Reservation) {
-        self.sending().prepare(memory, None);
+        self.sending().prepare(memory);
     }
 
     /// Sets the function that drops the call's backlog when its client is behind and memory is

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::call::Call;
+use crate::call::{Call, Reserved};
 use crate::error::EtcdError;
 use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
 use crate::listing::ListingBody;
@@ -104,6 +104,13 @@ impl Gateway {
         }
         let Ok(mut response) = services.call(request).await;
         let listed = response.extensions_mut().remove::<ListingBody>();
+        let reserved = response.extensions_mut().remove::<Reserved>();
+        let with_memory = |mut response: Response<Body>| {
+            if let Some(reserved) = reserved {
+                response.extensions_mut().insert(reserved);
+            }
+            response
+        };
         let mut responses = Responses {
             early_status: Status::from_header_map(response.headers()),
             messages: Messages::new(response.into_body()),
@@ -111,7 +118,8 @@ impl Gateway {
             _permit: permit,
         };
         if route.streams_responses {
-            return Ok(response_stream(responses, Arc::clone(route), reply).await);
+            let response = response_stream(responses, Arc::clone(route), reply).await;
+            return Ok(with_memory(response));
         }
         let message = responses.next().await?;
         let message = message.ok_or_else(|| Status::internal("standby: the call has no result"))?;
@@ -124,7 +132,7 @@ impl Gateway {
         }
         let json = encode::to_json(&route.response, &message, "", "")?;
         let Some(listed) = listed else {
-            return Ok(Reply::success(Body::new(Full::new(json))));
+            return Ok(with_memory(Reply::success(Body::new(Full::new(json)))));
         };
         let mut response = Reply::success(Body::empty());
         let body = listing::to_json(listed, &json, self.routes.key_value.clone());

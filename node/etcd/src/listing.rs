@@ -80,8 +80,7 @@ pub(crate) async fn serve<M, C>(
     begin: impl FnOnce() -> Result<(C, Listing), EtcdError>,
     respond: impl Fn(C, Listing) -> Result<Response<M>, EtcdError>,
 ) -> Result<Response<M>, EtcdError> {
-    let (turn, memory) = call.turn(0).await?;
-    let progress = run_blocking(|| {
+    let progress = call.in_turn(0, |memory| {
         let (context, mut listing) = begin()?;
         measure_in_turn(&mut listing)?;
         if !listing.is_measured() {
@@ -91,16 +90,14 @@ pub(crate) async fn serve<M, C>(
         if let Some(body) = response.extensions_mut().get_mut::<ListingBody>() {
             body.read_first_window(call, memory)?;
         }
-        Ok::<_, EtcdError>(Progress::Answered(response))
+        Ok(Progress::Answered(response))
     });
-    drop(turn);
-    let (context, mut listing) = match progress? {
+    let (context, mut listing) = match progress.await? {
         Progress::Answered(response) => return Ok(response),
         Progress::Measuring(context, listing) => (context, listing),
     };
     while !listing.is_measured() {
-        let _turn = call.turn(0).await?;
-        run_blocking(|| measure_in_turn(&mut listing))?;
+        call.in_turn(0, |_| measure_in_turn(&mut listing)).await?;
     }
     respond(context, listing)
 }

@@ -7,6 +7,7 @@ mod gateway;
 mod gzip;
 mod listing;
 mod real_clients;
+mod waiting;
 mod watch_streams;
 
 use std::net::Ipv4Addr;

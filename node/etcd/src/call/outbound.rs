@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::{Body as _, Frame, SizeHint};
+use standby_interface::budget::Reservation;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -37,9 +38,14 @@ pub(crate) struct Outbound {
 }
 
 impl Outbound {
-    /// Wraps the body of `call`. If the call holds a turn, the response is encoded now, within that
-    /// turn, and not when the connection first asks for it.
-    pub(crate) async fn new(call: Call, body: Body, keeps_chunks_whole: bool) -> Self {
+    /// Wraps the body of `call`. If its first message has `memory`, that is encoded now and not when
+    /// the connection asks for it, because only an encoded message can be evicted.
+    pub(crate) async fn new(
+        call: Call,
+        body: Body,
+        memory: Option<Reservation>,
+        keeps_chunks_whole: bool,
+    ) -> Self {
         let size = body.size_hint();
         let mut outbound = Self {
             keeps_chunks_whole,
@@ -49,13 +55,12 @@ impl Outbound {
             polled: None,
             reload: None,
         };
-        if outbound.call.sending().has_turn() {
-            // An error response has only headers. Polling its body would keep them from ending the
-            // stream.
-            if !outbound.body.is_end_stream() {
-                poll_fn(|context| outbound.poll_body(context)).await;
-            }
-            outbound.call.end_turn();
+        // An error response has only headers. Polling its body would keep them from ending the stream.
+        if let Some(memory) = memory
+            && !outbound.body.is_end_stream()
+        {
+            outbound.call.hold_for_next_message(memory);
+            poll_fn(|context| outbound.poll_body(context)).await;
         }
         outbound
     }

@@ -3,13 +3,18 @@
 //! A read is first tried inline, which means without a turn and with a small allowance. If it
 //! outgrows that, it either becomes a [listing](crate::listing), or starts again in a turn, with
 //! more memory at each attempt. A range that is likely to be large becomes a listing at once.
+//!
+//! The turn ends with the read. Its memory belongs to the response, as the extension [`Reserved`], so
+//! a service that only looks at a response, and then waits, keeps neither.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use standby_interface::Limit;
 use standby_interface::budget::{Reservation, Turn};
 use tokio::time::timeout;
+use tonic::Response;
 
 use super::Call;
 use crate::blocking::run_blocking;
@@ -38,67 +43,84 @@ impl Effort {
     }
 }
 
+/// The memory of the response that has this extension.
+#[derive(Clone)]
+pub(crate) struct Reserved(Arc<Reservation>);
+
+impl Reserved {
+    /// Makes `response` the owner of `memory`.
+    pub(crate) fn attach<M>(mut response: Response<M>, memory: Option<Reservation>) -> Response<M> {
+        if let Some(memory) = memory {
+            response.extensions_mut().insert(Self(Arc::new(memory)));
+        }
+        response
+    }
+
+    /// Takes the memory from the `extensions` of a response.
+    pub(crate) fn take(extensions: &mut http::Extensions) -> Option<Reservation> {
+        Arc::into_inner(extensions.remove::<Self>()?.0)
+    }
+}
+
 impl Call {
     /// The size of the largest message that is read inline.
     pub(crate) fn inline_bytes_max(&self) -> usize {
         self.memory().frame_bytes().max(INLINE_READ_BYTES_MIN)
     }
 
-    /// Runs `work`, which builds the next message, without a turn. The attempt succeeds only if the
-    /// message takes about one frame or less.
-    pub(crate) async fn read_inline<T>(
+    /// Runs `work`, which builds a message, without a turn. The attempt succeeds only if the message
+    /// takes about one frame or less.
+    pub(crate) async fn read_inline<M>(
         &self,
         effort: Effort,
-        work: impl FnOnce(&mut Allowance) -> Result<T, EtcdError>,
-    ) -> Attempt<T> {
+        work: impl FnOnce(&mut Allowance) -> Result<M, EtcdError>,
+    ) -> Attempt<Response<M>> {
         let frame_bytes = self.memory().frame_bytes();
         // An allowance counts every byte twice: as data, and in its encoding.
         let max_bytes = 2 * self.inline_bytes_max() as u64;
         let mut allowance = Allowance::up_to(max_bytes)
             .within(self.client().budget().reservation(), frame_bytes as u64)
             .visiting(INLINE_READ_KEYS);
-        let attempt = match effort {
-            Effort::Point => allowance.attempt(work),
+        match effort {
+            Effort::Point => attempt(&mut allowance, work),
             Effort::Range => {
                 let _permit = self.memory().inline_reads().acquire().await;
-                run_blocking(|| allowance.attempt(work))
+                run_blocking(|| attempt(&mut allowance, work))
             }
             Effort::Scan => Attempt::Outgrown,
-        };
-        if let Attempt::Finished(Ok(_)) = attempt
-            && let Some(memory) = allowance.take_reservation()
-        {
-            self.sending().prepare(memory, None);
         }
-        attempt
     }
 
-    /// Runs `work`, which builds the next message, within `max_bytes` of memory. If the read needs
-    /// a turn, the call keeps that turn until the message is encoded.
-    pub(crate) async fn read<T>(
+    /// Runs `work`, which builds a message, within `max_bytes` of memory.
+    pub(crate) async fn read<M>(
         &self,
         effort: Effort,
         max_bytes: u64,
-        mut work: impl FnMut(&mut Allowance) -> Result<T, EtcdError>,
-    ) -> Result<T, EtcdError> {
+        mut work: impl FnMut(&mut Allowance) -> Result<M, EtcdError>,
+    ) -> Result<Response<M>, EtcdError> {
         if let Attempt::Finished(result) = self.read_inline(effort, &mut work).await {
             return result;
         }
         let mut needed_bytes = 2 * self.memory().frame_bytes() as u64;
         loop {
-            let (turn, memory) = self.turn(needed_bytes).await?;
+            let (_turn, memory) = self.turn(needed_bytes).await?;
             let mut allowance = Allowance::up_to(max_bytes).within(memory, 0);
-            if let Attempt::Finished(result) = run_blocking(|| allowance.attempt(&mut work)) {
-                if let Some(memory) = allowance.take_reservation()
-                    && result.is_ok()
-                {
-                    self.sending().prepare(memory, Some(turn));
-                }
+            if let Attempt::Finished(result) = run_blocking(|| attempt(&mut allowance, &mut work)) {
                 return result;
             }
             let next_bytes = allowance.next_attempt_bytes();
             needed_bytes = next_bytes.ok_or(EtcdError::ResponseTooLarge)?;
         }
+    }
+
+    /// Runs `work`, which may block, in a turn and with `bytes` of the budget.
+    pub(crate) async fn in_turn<T>(
+        &self,
+        bytes: u64,
+        work: impl FnOnce(Reservation) -> Result<T, EtcdError>,
+    ) -> Result<T, EtcdError> {
+        let (_turn, memory) = self.turn(bytes).await?;
+        run_blocking(|| work(memory))
     }
 
     /// Waits for a turn, and for `bytes` of the budget.
@@ -112,22 +134,35 @@ impl Call {
         })
     }
 
-    /// Ends the turn that [`Call::read`] took, and keeps its memory. A call must do this before it
-    /// waits for anything else.
-    pub(crate) fn end_turn(&self) {
-        self.sending().end_turn();
-    }
-
-    /// Waits for the memory to encode a response of `bytes`, unless [`Call::read`] has reserved it.
+    /// Returns the memory to encode a response of `bytes`, and waits for it unless `reserved` is enough.
     /// After a timeout the call continues without a reservation, because its write is committed and
     /// must be answered.
-    pub(crate) async fn reserve(&self, bytes: usize) {
-        if bytes <= self.memory().frame_bytes() || self.sending().prepared_bytes() >= bytes as u64 {
-            return;
+    pub(crate) async fn reserve(
+        &self,
+        reserved: Option<Reservation>,
+        bytes: usize,
+    ) -> Option<Reservation> {
+        let reserved_bytes = reserved.as_ref().map_or(0, Reservation::bytes);
+        if bytes <= self.memory().frame_bytes() || reserved_bytes >= bytes as u64 {
+            return reserved;
         }
-        self.sending().release_prepared();
-        if let Ok((turn, memory)) = self.turn(bytes as u64).await {
-            self.sending().prepare(memory, Some(turn));
+        drop(reserved);
+        let (_turn, memory) = self.turn(bytes as u64).await.ok()?;
+        Some(memory)
+    }
+}
+
+/// Runs `work` within `allowance`, and passes the memory that it took to its response.
+fn attempt<M>(
+    allowance: &mut Allowance,
+    work: impl FnOnce(&mut Allowance) -> Result<M, EtcdError>,
+) -> Attempt<Response<M>> {
+    match allowance.attempt(work) {
+        Attempt::Finished(result) => {
+            let memory = allowance.take_reservation();
+            let respond = |message| Reserved::attach(Response::new(message), memory);
+            Attempt::Finished(result.map(respond))
         }
+        Attempt::Outgrown => Attempt::Outgrown,
     }
 }

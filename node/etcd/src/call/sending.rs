@@ -2,7 +2,7 @@
 //!
 //! A response moves through three stages, and a call can have a part of it in each:
 //!
-//! 1. [`Next`]: a service builds a message, for which the call holds memory and perhaps a turn.
+//! 1. A service has built a message, for which the call holds memory.
 //! 2. [`Message`]: it is encoded, has taken over that memory, and is cut into frames.
 //! 3. [`Unwritten`]: the connection has taken the frames.
 
@@ -12,7 +12,7 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 use standby_interface::Limit;
-use standby_interface::budget::{Budget, Eviction, Holder, Pace, Reservation, Turn};
+use standby_interface::budget::{Budget, Eviction, Holder, Pace, Reservation};
 use standby_interface::limits::RELEASE_AFTER;
 use tokio::time::Instant;
 
@@ -26,7 +26,8 @@ const NOMINAL_BACKLOG_BYTES: u64 = 1;
 
 #[derive(Default)]
 pub(super) struct Sending {
-    next: Option<Next>,
+    /// The memory of a message that is about to be encoded.
+    next: Option<Reservation>,
     /// At most two: a chunk of the body, and then the message of [`super::Call::send`].
     messages: VecDeque<Message>,
     unwritten: Unwritten,
@@ -34,13 +35,6 @@ pub(super) struct Sending {
     pace: Pace,
     /// When the watch stream's backlog was last released.
     released_at: Option<Instant>,
-}
-
-/// What the call holds for a message that is not encoded yet.
-struct Next {
-    memory: Reservation,
-    /// The call must not wait for anything while it has this, because other reads wait for the turn.
-    turn: Option<Turn>,
 }
 
 /// The frames that the connection has taken but not written.
@@ -63,37 +57,22 @@ pub(super) enum Step {
 }
 
 impl Sending {
-    /// Holds `memory` for the next message, and `turn` until that message is encoded.
-    pub(super) fn prepare(&mut self, memory: Reservation, turn: Option<Turn>) {
-        self.next = Some(Next { memory, turn });
+    /// Holds `memory` for the next message.
+    pub(super) fn prepare(&mut self, memory: Reservation) {
+        self.next = Some(memory);
     }
 
     pub(super) fn prepared_bytes(&self) -> u64 {
-        self.next.as_ref().map_or(0, |next| next.memory.bytes())
+        self.next.as_ref().map_or(0, Reservation::bytes)
     }
 
-    /// Returns the memory and the turn of the next message to the budget.
+    /// Returns the memory of the next message to the budget.
     pub(super) fn release_prepared(&mut self) {
         self.next = None;
     }
 
-    pub(super) fn has_turn(&self) -> bool {
-        self.next.as_ref().is_some_and(|next| next.turn.is_some())
-    }
-
-    pub(super) fn end_turn(&mut self) {
-        if let Some(next) = &mut self.next {
-            next.turn = None;
-        }
-    }
-
-    /// Takes the memory of the next message, and ends the turn.
-    fn take_prepared(&mut self) -> Option<Reservation> {
-        self.next.take().map(|next| next.memory)
-    }
-
     pub(super) fn enqueue(&mut self, bytes: Pieces, reload: Option<Reload>) {
-        let memory = self.take_prepared();
+        let memory = self.next.take();
         self.messages.push_back(Message::new(bytes, memory, reload));
         // The connection may never ask for the first frame, so the client is behind from now on.
         if self.pace.is_idle() {
@@ -103,7 +82,7 @@ impl Sending {
 
     /// Begins to send a chunk of the body in several frames.
     pub(super) fn start(&mut self, chunk: Bytes, budget: &Budget) {
-        let memory = self.take_prepared().unwrap_or_else(|| budget.reservation());
+        let memory = self.next.take().unwrap_or_else(|| budget.reservation());
         self.messages
             .push_front(Message::new(chunk.into(), Some(memory), None));
         // The client has taken the previous message, so it starts this one without a lag. Otherwise

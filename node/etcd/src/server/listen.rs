@@ -38,7 +38,7 @@ use super::handshakes::Handshakes;
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
-use crate::call::{self, Call, CallKind, Outbound};
+use crate::call::{self, Call, CallKind, Outbound, Reserved};
 use crate::error::EtcdError;
 use crate::gateway;
 use crate::limits::{
@@ -382,7 +382,8 @@ fn respond<S: Handler>(
         if body.is_end_stream() {
             call.connection().count_error();
         }
-        let body = Outbound::new(call, body, keeps_chunks_whole).await;
+        let memory = Reserved::take(&mut head.extensions);
+        let body = Outbound::new(call, body, memory, keeps_chunks_whole).await;
         Ok(Response::from_parts(head, body))
     })
 }

@@ -217,12 +217,13 @@ impl DiagnosisService {
         let mut scan = start()?;
         let mut attempts = 1;
         loop {
-            let turn = timeout(Duration::from_millis(TURN_WAIT_MS), client.turn(0)).await;
-            let turn = turn.map_err(|_| EtcdError::Timeout)?;
-            let started = Instant::now();
             let step = Duration::from_micros(USAGE_STEP_US);
-            let is_done = run_blocking(|| scan.step(|| started.elapsed() < step))?;
-            drop(turn);
+            let is_done = {
+                let turn = timeout(Duration::from_millis(TURN_WAIT_MS), client.turn(0)).await;
+                let _turn = turn.map_err(|_| EtcdError::Timeout)?;
+                let started = Instant::now();
+                run_blocking(|| scan.step(|| started.elapsed() < step))?
+            };
             if !scan.is_exact() && attempts < USAGE_ATTEMPTS {
                 scan = start()?;
                 attempts += 1;

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::Stream;
 use tonic::{Code, Request, Response, Status};
 
-use super::queue::{Caller, Queue, QueueService, Ticket, Waiter, revision_of};
+use super::queue::{Caller, Queue, QueueService, Ticket, Waiter, first_key, revision_of};
+use crate::call::Reserved;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::v3electionpb::election_server::Election;
 use crate::pb::v3electionpb::{
@@ -74,8 +75,9 @@ impl Election for QueueService {
     ) -> Result<Response<LeaderResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
         let mut head = caller.range(Queue::named(&request.name).head()).await?;
-        let kv = head.kvs.pop().ok_or_else(|| Status::unknown(NO_LEADER))?;
-        Ok(Response::new(LeaderResponse {
+        let kv = head.get_mut().kvs.pop();
+        let kv = kv.ok_or_else(|| Status::unknown(NO_LEADER))?;
+        Ok(head.map(|head| LeaderResponse {
             header: head.header,
             kv: Some(kv),
         }))
@@ -84,11 +86,14 @@ impl Election for QueueService {
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
         let (caller, request) = Caller::of(self, request);
         let queue = Queue::named(&request.name);
-        let first = caller.range(queue.head()).await?;
+        let mut first = caller.range(queue.head()).await?;
+        // A response with memory has its first message encoded at once, which needs a leader.
+        let has_leader = !first.get_ref().kvs.is_empty();
+        let memory = Reserved::take(first.extensions_mut()).filter(|_| has_leader);
         let observer = Observer {
             caller,
             queue,
-            seen: revision_of(first.header),
+            seen: revision_of(first.get_ref().header),
             first: Some(first),
             leader: None,
             sent: None,
@@ -97,7 +102,8 @@ impl Election for QueueService {
             let leader = observer.next().await?;
             Ok(Some((leader, observer)))
         });
-        Ok(Response::new(Box::pin(leaders)))
+        let leaders: Leaders = Box::pin(leaders);
+        Ok(Reserved::attach(Response::new(leaders), memory))
     }
 
     async fn resign(
@@ -117,7 +123,7 @@ struct Observer {
     /// The last revision read.
     seen: i64,
     /// The head when the call began, until it is handled.
-    first: Option<RangeResponse>,
+    first: Option<Response<RangeResponse>>,
     /// The leader's key at `seen`. Later candidates queue behind it, so only its own change matters.
     leader: Option<Bytes>,
     /// The create and mod revisions of the last leader sent.
@@ -131,12 +137,17 @@ impl Observer {
                 Some(first) => first,
                 None => self.next_head().await?,
             };
-            self.leader = head.kvs.first().map(|kv| kv.key.clone());
+            let memory = Reserved::take(head.extensions_mut());
+            let mut head = head.into_inner();
+            self.leader = first_key(&head);
             let Some(kv) = head.kvs.pop() else { continue };
             let version = (kv.create_revision, kv.mod_revision);
             if self.sent.replace(version) != Some(version) {
                 let mut header = head.header.unwrap_or_default();
                 header.revision = self.seen;
+                if let Some(memory) = memory {
+                    self.caller.hold_for_next_message(memory);
+                }
                 return Ok(LeaderResponse {
                     header: Some(header),
                     kv: Some(kv),
@@ -145,7 +156,10 @@ impl Observer {
         }
     }
 
-    async fn next_head(&mut self) -> Result<RangeResponse, Status> {
+    async fn next_head(&mut self) -> Result<Response<RangeResponse>, Status> {
+        // The encoder polls once more before it passes on a message, and then not until the client has
+        // read that. A wait that began in this poll would leave its turn or its events unclaimed.
+        tokio::task::yield_now().await;
         loop {
             let (key, end) = match &self.leader {
                 Some(leader) => (leader, &Bytes::new()),

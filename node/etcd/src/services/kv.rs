@@ -5,13 +5,14 @@ mod traced;
 
 use prost::Message;
 use standby_core::Position;
+use standby_interface::budget::Reservation;
 use tonic::{Request, Response, Status};
 
 use super::guard::{Credentials, api_server, root_role};
 use super::node::{Node, outcome_mismatch};
 use super::{ignore_value, tenant_quota, validate};
 use crate::auth::{Access, Permission};
-use crate::call::{Call, Effort};
+use crate::call::{Call, Effort, Reserved};
 use crate::command;
 use crate::error::EtcdError;
 use crate::limits::SWEEP_ENTRIES_MAX;
@@ -83,12 +84,13 @@ impl KvService {
         &self,
         who: &Credentials,
         range: &RangeRequest,
-    ) -> Result<Call, EtcdError> {
+    ) -> Result<Returning, EtcdError> {
         let call = self.call(who);
         let view = self.node.view();
         let read = |memory: &mut _| view.range_within(range, memory).map(drop);
-        reads::reserve_for_write(&call, view, Effort::of_range(&range.range_end), read).await?;
-        Ok(call)
+        let effort = Effort::of_range(&range.range_end);
+        let memory = reads::reserve_for_write(&call, view, effort, read).await?;
+        Ok(Returning { call, memory })
     }
 
     /// Logs sweep entries until the compaction's deletions are done, or wait only for listings. As in
@@ -104,12 +106,19 @@ impl KvService {
     }
 }
 
-/// Responds to a write. The values that it returns may have grown since `call` reserved for them.
-async fn respond<M: Message>(call: Option<Call>, response: M) -> Response<M> {
-    if let Some(call) = call {
-        call.reserve(response.encoded_len()).await;
-    }
-    Response::new(response)
+/// A write that returns values, and the memory that it has reserved for them.
+struct Returning {
+    call: Call,
+    memory: Option<Reservation>,
+}
+
+/// Responds to a write. The values that it returns may have grown since it reserved for them.
+async fn respond<M: Message>(returning: Option<Returning>, response: M) -> Response<M> {
+    let Some(Returning { call, memory }) = returning else {
+        return Response::new(response);
+    };
+    let memory = call.reserve(memory, response.encoded_len()).await;
+    Reserved::attach(Response::new(response), memory)
 }
 
 #[tonic::async_trait]
@@ -176,16 +185,16 @@ impl Kv for KvService {
             .node
             .admit(who.extensions(), caller.as_ref(), cost_bytes, puts)
             .await?;
-        let mut call = None;
+        let mut returning = None;
         if request.prev_kv {
             let range = replaced_range(&request);
-            call = Some(self.reserve_previous(&who, &range).await?);
+            returning = Some(self.reserve_previous(&who, &range).await?);
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Put(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(respond(call, response).await)
+                Ok(respond(returning, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -201,16 +210,16 @@ impl Kv for KvService {
         validate::delete_range(&request)?;
         let rule = |access: Access<'_>| access.delete(&request);
         let caller = self.node.authorize_write(&who, rule).await?;
-        let mut call = None;
+        let mut returning = None;
         if request.prev_kv {
             let range = deleted_range(&request);
-            call = Some(self.reserve_previous(&who, &range).await?);
+            returning = Some(self.reserve_previous(&who, &range).await?);
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::DeleteRange(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(respond(call, response).await)
+                Ok(respond(returning, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }
@@ -250,17 +259,18 @@ impl Kv for KvService {
             self.node.guard().check(&who, rule)?;
             return Ok(response);
         }
-        let mut call = None;
+        let mut returning = None;
         if let Some(effort) = reads::effort(&request) {
-            let call = call.insert(self.call(&who));
+            let call = self.call(&who);
             let read = |memory: &mut _| view.try_txn(&request, memory);
-            reads::reserve_for_write(call, view, effort, read).await?;
+            let memory = reads::reserve_for_write(&call, view, effort, read).await?;
+            returning = Some(Returning { call, memory });
         }
         match self.node.write_as(request.into(), caller).await? {
             Outcome::Txn(response) => {
                 let mut response = response?;
                 self.node.complete(&mut response.header);
-                Ok(respond(call, response).await)
+                Ok(respond(returning, response).await)
             }
             other => Err(outcome_mismatch(&other)),
         }

@@ -164,19 +164,18 @@ impl Lease for LeaseService {
             call.read(Effort::Range, view.memory().response_max(), read)
                 .await?
         } else {
-            BTreeSet::new()
+            Response::new(BTreeSet::new())
         };
-        let rule = |access: Access<'_>| access.keys(Permission::Read, &keys);
+        let rule = |access: Access<'_>| access.keys(Permission::Read, keys.get_ref());
         self.node.guard().check(&who, rule)?;
         let header = Some(self.node.current_header());
-        let response = LeaseTimeToLiveResponse {
+        Ok(keys.map(|keys| LeaseTimeToLiveResponse {
             header,
             id,
             ttl,
             granted_ttl: grant.ttl_s,
             keys: keys.into_iter().collect(),
-        };
-        Ok(Response::new(response))
+        }))
     }
 
     async fn lease_leases(

@@ -3,19 +3,23 @@
 //!
 //! All reads and writes go through the KV and Lease services with the caller's identity, so their
 //! permission checks apply. The watch hub only says when to read again.
+//!
+//! A call may wait for days. So it keeps no response meanwhile, but only copies of the keys that it needs.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use standby_interface::budget::Reservation;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
-use tonic::{Code, Extensions, Request, Status};
+use tonic::{Code, Extensions, Request, Response, Status};
 
 use super::kv::KvService;
 use super::lease::LeaseService;
 use super::node::Node;
+use crate::call::Call;
 use crate::error::EtcdError;
 use crate::limits::{QUEUE_LEASE_TTL_S, QUEUE_RECHECK_MS};
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -115,8 +119,16 @@ pub(super) struct Waiter {
     pub lost: &'static str,
 }
 
+/// What a waiter found when it joined.
+struct Joined {
+    header: Option<ResponseHeader>,
+    is_head: bool,
+    /// Whether its key did not exist before.
+    is_new: bool,
+}
+
 /// A ticket at the head of its queue, and a header of a revision at which it was.
-pub(super) type Turn = (Ticket, Option<ResponseHeader>);
+pub(super) type Acquired = (Ticket, Option<ResponseHeader>);
 
 /// Makes calls on behalf of the client of a Lock or Election request.
 pub(super) struct Caller {
@@ -156,9 +168,15 @@ impl Caller {
         KvService::new(self.service.node.clone())
     }
 
-    pub async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
+    /// The response holds memory that other reads may need.
+    pub async fn range(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
         let response = self.kv().range(self.request(request)).await;
-        Ok(response.map_err(passed_on)?.into_inner())
+        response.map_err(passed_on)
+    }
+
+    /// Passes `memory` to the message that the call's stream is about to yield.
+    pub fn hold_for_next_message(&self, memory: Reservation) {
+        Call::of(&self.extensions, self.service.node.view().memory()).hold_for_next_message(memory);
     }
 
     pub async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
@@ -221,7 +239,7 @@ impl Caller {
     }
 
     /// Joins the queue, and waits for the head. Dropping the future leaves the queue.
-    pub async fn acquire(self, mut waiter: Waiter) -> Result<Turn, Status> {
+    pub async fn acquire(self, mut waiter: Waiter) -> Result<Acquired, Status> {
         waiter.lease = self.lease_or_new(waiter.lease).await?;
         let (mut sender, receiver) = oneshot::channel();
         // A task of its own, so that a canceled call cannot leave a key that blocks the others.
@@ -238,7 +256,7 @@ impl Caller {
         receiver.await.map_err(|_| EtcdError::Stopped)?
     }
 
-    async fn serve(&self, waiter: &Waiter, mut client: oneshot::Sender<Result<Turn, Status>>) {
+    async fn serve(&self, waiter: &Waiter, mut client: oneshot::Sender<Result<Acquired, Status>>) {
         let (ticket, joined) = match self.join(waiter).await {
             Ok(joined) => joined,
             Err(status) => {
@@ -247,9 +265,7 @@ impl Caller {
                 return;
             }
         };
-        let head = range_result(&joined, 1).map(|head| head.create_revision);
-        let is_head = head == Some(ticket.created);
-        let header = if is_head {
+        let header = if joined.is_head {
             Ok(joined.header)
         } else {
             tokio::select! {
@@ -262,10 +278,10 @@ impl Caller {
             !matches!(status.code(), Code::Unavailable | Code::FailedPrecondition)
         };
         let has_failed = header.as_ref().is_err_and(is_final);
-        let turn = header.map(|header| (ticket.clone(), header));
-        let is_undelivered = client.send(turn).is_err();
+        let acquired = header.map(|header| (ticket.clone(), header));
+        let is_undelivered = client.send(acquired).is_err();
         // An earlier call with the same lease may have returned the head to its client.
-        let was_held = is_head && !joined.succeeded;
+        let was_held = joined.is_head && !joined.is_new;
         if (has_failed || (is_undelivered && !was_held))
             && let Err(status) = self.leave(&ticket).await
         {
@@ -273,26 +289,33 @@ impl Caller {
         }
     }
 
-    /// Creates the waiter's key unless it exists. The response's second result is the head.
-    async fn join(&self, waiter: &Waiter) -> Result<(Ticket, TxnResponse), Status> {
+    /// Creates the waiter's key unless it exists.
+    async fn join(&self, waiter: &Waiter) -> Result<(Ticket, Joined), Status> {
         let lease = waiter.lease;
         let key = waiter.queue.key_of(lease);
         let value = waiter.value.clone().unwrap_or_default();
-        let head = Op::RequestRange(waiter.queue.head());
+        let head = Op::RequestRange(RangeRequest {
+            keys_only: true,
+            ..waiter.queue.head()
+        });
         let create = vec![put(&key, value.clone(), lease), head.clone()];
         let read = vec![Op::RequestRange(point(&key)), head];
-        let joined = self.if_created(&key, 0, create, read).await?;
-        let existing = range_result(&joined, 0);
-        let created = existing.map_or(revision_of(joined.header), |kv| kv.create_revision);
+        let response = self.if_created(&key, 0, create, read).await?;
+        let existing = range_result(&response, 0);
+        let created = existing.map_or(revision_of(response.header), |kv| kv.create_revision);
+        let is_outdated = waiter.value.is_some() && existing.is_some_and(|kv| kv.value != value);
+        let joined = Joined {
+            header: response.header,
+            is_head: range_result(&response, 1).is_some_and(|kv| kv.create_revision == created),
+            is_new: response.succeeded,
+        };
+        drop(response);
         let ticket = Ticket {
             key,
             created,
             lease,
         };
-        if waiter.value.is_some()
-            && existing.is_some_and(|kv| kv.value != value)
-            && !self.update(&ticket, value).await?.succeeded
-        {
+        if is_outdated && !self.update(&ticket, value).await?.succeeded {
             return Err(Status::unknown(waiter.lost));
         }
         Ok((ticket, joined))
@@ -307,15 +330,20 @@ impl Caller {
     ) -> Result<Option<ResponseHeader>, Status> {
         loop {
             let earlier = self.range(waiter.queue.last_until(ticket.created - 1));
-            let earlier = earlier.await?;
-            let Some(predecessor) = earlier.kvs.first() else {
+            let earlier = earlier.await?.into_inner();
+            let after = revision_of(earlier.header);
+            let Some(predecessor) = first_key(&earlier) else {
                 break;
             };
-            let after = revision_of(earlier.header);
-            self.await_change(&predecessor.key, &Bytes::new(), after)
+            drop(earlier);
+            self.await_change(&predecessor, &Bytes::new(), after)
                 .await?;
         }
-        let own = self.range(point(&ticket.key)).await?;
+        let own = RangeRequest {
+            keys_only: true,
+            ..point(&ticket.key)
+        };
+        let own = self.range(own).await?.into_inner();
         match own.kvs.first() {
             Some(kv) if kv.create_revision == ticket.created => Ok(own.header),
             _ => Err(Status::unknown(waiter.lost)),
@@ -359,6 +387,11 @@ pub(super) fn revision_of(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
+/// A copy of the range's first key. The original shares its memory with the value.
+pub(super) fn first_key(range: &RangeResponse) -> Option<Bytes> {
+    Some(Bytes::copy_from_slice(&range.kvs.first()?.key))
+}
+
 /// The first key of the transaction's result number `at`, if that is a range.
 fn range_result(response: &TxnResponse, at: usize) -> Option<&KeyValue> {
     match response.responses.get(at)?.response.as_ref()? {
@@ -367,9 +400,12 @@ fn range_result(response: &TxnResponse, at: usize) -> Option<&KeyValue> {
     }
 }
 
+/// The request for one key. Without the sort target, a large record would become a
+/// [listing](crate::listing), whose response is only an outline.
 fn point(key: &Bytes) -> RangeRequest {
     RangeRequest {
         key: key.clone(),
+        sort_target: SortTarget::Create.into(),
         ..RangeRequest::default()
     }
 }

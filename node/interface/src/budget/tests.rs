@@ -119,7 +119,7 @@ async fn a_light_connection_goes_before_the_queued_reads_of_a_heavy_one() {
         let client = client.clone();
         let order = order.clone();
         tokio::spawn(async move {
-            let _turn = client.turn(1).await;
+            let _turn = client.permit(1, false).await;
             sleep(Duration::from_millis(ms)).await;
             order.send(name).unwrap();
         })
@@ -188,7 +188,7 @@ async fn many_connections_of_a_group_get_about_as_much_as_one_outside_it() {
     let budget = budget();
     let read = async |client: Client, turns| {
         for _ in 0..turns {
-            let _turn = client.turn_of_read(1, true).await;
+            let _turn = client.permit(1, true).await;
             sleep(Duration::from_millis(1)).await;
         }
     };
@@ -212,7 +212,7 @@ async fn many_connections_of_a_group_get_about_as_much_as_one_outside_it() {
 async fn new_connections_of_a_group_do_not_all_go_first() {
     let budget = budget();
     let read = async |client: Client| {
-        let _turn = client.turn_of_read(1, true).await;
+        let _turn = client.permit(1, true).await;
         sleep(Duration::from_millis(1)).await;
     };
     let quiet = budget.client();
@@ -225,7 +225,7 @@ async fn new_connections_of_a_group_do_not_all_go_first() {
     }
     sleep(Duration::from_millis(1)).await;
     let waiting = budget.waiting();
-    let _turn = quiet.turn_of_read(1, true).await;
+    let _turn = quiet.permit(1, true).await;
     assert!(
         budget.waiting() > waiting / 2,
         "{} of {waiting}",
@@ -235,7 +235,7 @@ async fn new_connections_of_a_group_do_not_all_go_first() {
 
 /// Takes a turn of `millis`.
 async fn scan(client: Client, millis: u64) {
-    let _turn = client.turn_of_read(1, true).await;
+    let _turn = client.permit(1, true).await;
     sleep(Duration::from_millis(millis)).await;
 }
 

@@ -6,10 +6,12 @@
 //! take turns among themselves, and together get about as much as one outside it.
 
 use std::collections::BTreeMap;
+use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use super::{Budget, Priority, Reservation};
@@ -24,7 +26,7 @@ struct Place {
     arrival: u64,
 }
 
-type Grant = (Turn, Reservation);
+type Grant = (Permit, Reservation);
 
 pub(super) struct Queue {
     waiting: BTreeMap<Place, Waiter>,
@@ -122,12 +124,44 @@ pub struct Group {
     waiting: Arc<AtomicU64>,
 }
 
-/// The right to use a CPU for a large read, until this is dropped. Never hold it while waiting for
-/// a client.
+/// The right to use a CPU for a large read, until this is dropped.
+///
+/// All other large reads may be waiting for it, so it is not `Send`. A task that keeps it across an
+/// `await`, or stores it in something shared, does not compile:
+///
+/// ```compile_fail
+/// fn read(client: standby_interface::budget::Client) {
+///     tokio::spawn(async move {
+///         let _turn = client.turn(0).await;
+///         tokio::task::yield_now().await;
+///     });
+/// }
+/// ```
 #[derive(Debug)]
 pub struct Turn {
+    permit: Permit,
+    _not_send: PhantomData<*const ()>,
+}
+
+/// A turn on its way to the thread that uses it.
+#[derive(Debug)]
+pub(super) struct Permit {
     client: Client,
     started: Instant,
+}
+
+impl Turn {
+    /// Runs `work` on a blocking thread, and ends the turn with it.
+    pub fn spawn_blocking<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        let permit = self.permit;
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            work()
+        })
+    }
 }
 
 impl Budget {
@@ -180,7 +214,7 @@ impl Budget {
         for (Waiter { client, sender, .. }, memory) in grants {
             let started = Instant::now();
             // If the request was canceled meanwhile, dropping its turn starts the next.
-            let _ = sender.send((Turn { client, started }, memory));
+            let _ = sender.send((Permit { client, started }, memory));
         }
         lacks_memory
     }
@@ -213,16 +247,23 @@ impl Client {
     }
 
     /// Waits for a turn, and for `bytes` of memory. A caller that holds other memory meanwhile must
-    /// be a [`super::Holder`] of it.
+    /// be a [`super::Holder`] of it. The turn begins when it is granted, so the caller must keep
+    /// polling this future, whatever its client does.
     pub async fn turn(&self, bytes: u64) -> (Turn, Reservation) {
         self.turn_of_read(bytes, false).await
     }
 
     /// Like [`Self::turn`]. If the whole read `is_long`, it leaves the extra turn to short ones.
-    ///
-    /// # Panics
-    /// Never, because a request leaves the queue without an answer only when this future is dropped.
     pub async fn turn_of_read(&self, bytes: u64, is_long: bool) -> (Turn, Reservation) {
+        let (permit, memory) = self.permit(bytes, is_long).await;
+        let turn = Turn {
+            permit,
+            _not_send: PhantomData,
+        };
+        (turn, memory)
+    }
+
+    pub(super) async fn permit(&self, bytes: u64, is_long: bool) -> Grant {
         let budget = self.budget();
         let (sender, receiver) = oneshot::channel();
         let usage = &*self.usage;
@@ -278,7 +319,7 @@ impl Drop for Queued<'_> {
     }
 }
 
-impl Drop for Turn {
+impl Drop for Permit {
     fn drop(&mut self) {
         let elapsed_us = u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.client.usage.last_turn_us.store(elapsed_us, SeqCst);

@@ -13,7 +13,7 @@ use standby_zeo_store::{Part, Record, Scan, Scanned, StoreError, Transaction};
 
 use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
-use crate::errors::{key_error, storage_error, value_error};
+use crate::errors::{Failure, key_error, storage_error, value_error};
 use crate::limits::{
     ITERATOR_BYTES, ITERATOR_READ_AHEAD_BYTES, ITERATORS_MAX, MESSAGE_OVERHEAD_BYTES,
     UNRESERVED_BYTES,
@@ -182,10 +182,19 @@ impl Connection {
         if !cursor.ahead.is_empty() || cursor.unread.is_none() {
             return Ok(cursor);
         }
-        let turn = self.link.turn().await?;
+        let read = {
+            let turn = self.link.turn().await?;
+            let wanted_bytes = self.read_ahead_bytes(&mut cursor);
+            turn.spawn_blocking(move || cursor.read(wanted_bytes))
+        };
+        read.await
+            .map_err(|panic| Failure::Closed(panic.to_string()))?
+    }
+
+    /// Reserves memory for the next items of `cursor`. The smallest amount yields a single item.
+    fn read_ahead_bytes(&mut self, cursor: &mut Cursor) -> usize {
         let pool = &self.shared.memory.cursors;
-        // The smallest amount yields a single item.
-        let wanted_bytes = match cursor.kind {
+        match cursor.kind {
             Kind::Batches => self.link.output.room(),
             // Many iterators are used for one transaction only, and are then abandoned.
             // Those that read ahead keep that memory, so a connection may have only two.
@@ -194,12 +203,7 @@ impl Connection {
                 ITERATOR_READ_AHEAD_BYTES
             }
             _ => 1,
-        };
-        let read = self.shared.read(move |_| {
-            let _turn = turn;
-            cursor.read(wanted_bytes)
-        });
-        read.await
+        }
     }
 }
 

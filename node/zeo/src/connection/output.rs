@@ -62,7 +62,7 @@ struct Built {
 /// Counts the memory of a [`Build`] before it is allocated.
 pub(super) struct Meter {
     memory: Reservation,
-    turn: Option<Turn>,
+    has_turn: bool,
     record_bytes_max: u64,
     bytes: usize,
 }
@@ -72,11 +72,11 @@ impl Meter {
     pub(super) fn add(&mut self, bytes: usize) -> Metered {
         self.bytes += 2 * bytes;
         let reserved = self.bytes as u64;
-        let fits = match self.turn {
+        let fits = match self.has_turn {
             _ if self.bytes <= 2 * UNRESERVED_BYTES => true,
-            None if self.bytes > 2 * BATCH_BYTES => false,
-            None => self.memory.try_grow_to(reserved, Priority::High),
-            Some(_) => self.memory.try_grow_to(reserved, Priority::Low),
+            false if self.bytes > 2 * BATCH_BYTES => false,
+            false => self.memory.try_grow_to(reserved, Priority::High),
+            true => self.memory.try_grow_to(reserved, Priority::Low),
         };
         fits.ok_or(Stopped::NeedsMemory(self.bytes))
     }
@@ -347,22 +347,15 @@ impl Output {
         let needs_turn = expected_bytes > BATCH_BYTES && expected_bytes as u64 <= record_bytes_max;
         let mut needed_bytes = needs_turn.then_some(2 * expected_bytes);
         loop {
-            let (turn, memory) = match needed_bytes {
-                Some(bytes) => self
-                    .turn(bytes)
-                    .await
-                    .map(|(turn, memory)| (Some(turn), memory))?,
-                None => (None, self.client.budget().reservation()),
-            };
-            let mut meter = Meter {
-                memory,
-                turn,
-                bytes: 0,
-                record_bytes_max,
-            };
+            let has_turn = needed_bytes.is_some();
             let build = Arc::clone(build);
-            let had_turn = meter.turn.is_some();
-            let attempt = tokio::task::spawn_blocking(move || {
+            let run = move |memory| {
+                let mut meter = Meter {
+                    memory,
+                    has_turn,
+                    bytes: 0,
+                    record_bytes_max,
+                };
                 let mut out = BytesMut::new();
                 build(&mut meter, &mut out)?;
                 Ok(Built {
@@ -370,10 +363,17 @@ impl Output {
                     bytes: out.freeze(),
                     memory: meter.memory,
                 })
-            });
+            };
+            let attempt = if let Some(bytes) = needed_bytes {
+                let (turn, memory) = self.turn(bytes).await?;
+                turn.spawn_blocking(move || run(memory))
+            } else {
+                let memory = self.client.budget().reservation();
+                tokio::task::spawn_blocking(move || run(memory))
+            };
             needed_bytes = match attempt.await {
                 Ok(Ok(reply)) => return Ok(reply),
-                Ok(Err(Stopped::NeedsMemory(bytes))) if had_turn => Some(2 * bytes),
+                Ok(Err(Stopped::NeedsMemory(bytes))) if has_turn => Some(2 * bytes),
                 Ok(Err(Stopped::NeedsMemory(bytes))) => Some(bytes),
                 Ok(Err(Stopped::Failed(failure))) => return Err(failure),
                 Err(panic) => return Err(Failure::Closed(panic.to_string())),

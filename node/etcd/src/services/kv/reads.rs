@@ -1,8 +1,9 @@
 //! Reads what a KV call returns, within the memory budget.
 
+use standby_interface::budget::Reservation;
 use tonic::Response;
 
-use crate::call::{Call, Effort};
+use crate::call::{Call, Effort, Reserved};
 use crate::error::EtcdError;
 use crate::limits::POINT_READS_MAX;
 use crate::listing;
@@ -33,7 +34,7 @@ pub(super) async fn range(
     let read = |memory: &mut Allowance| {
         let mut response = view.range_within(request, memory)?;
         response.header = response.header.map(|read_at| header(read_at.revision));
-        Ok(Response::new(response))
+        Ok(response)
     };
     if !call.is_from_client() || !is_listable(request) {
         return call.read(effort, view.memory().response_max(), read).await;
@@ -65,7 +66,7 @@ pub(super) async fn txn(
     let read = |memory: &mut Allowance| {
         let mut response = view.txn_within(request, memory)?;
         response.header = response.header.map(|read_at| header(read_at.revision));
-        Ok(Response::new(response))
+        Ok(response)
     };
     let mut ranges = ranges_of(&request.success).chain(ranges_of(&request.failure));
     if !call.is_from_client() || !ranges.all(is_listable) {
@@ -93,20 +94,19 @@ pub(super) async fn reserve_for_write(
     view: &ReadView,
     effort: Effort,
     read: impl Fn(&mut Allowance) -> Result<(), EtcdError>,
-) -> Result<(), EtcdError> {
+) -> Result<Option<Reservation>, EtcdError> {
     // Without a memory limit, the memory for single keys is reserved after the write. That saves
     // the usual transaction a read.
     if effort == Effort::Point && view.memory().limit().is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let count = |memory: &mut Allowance| {
         let _ = read(memory);
         Ok(())
     };
-    call.read(effort, view.memory().half_response_max(), count)
-        .await?;
-    call.end_turn();
-    Ok(())
+    let max_bytes = view.memory().half_response_max();
+    let mut counted = call.read(effort, max_bytes, count).await?;
+    Ok(Reserved::take(counted.extensions_mut()))
 }
 
 /// The effort of reading what a transaction compares and returns; `None` if it returns no value.
