@@ -14,6 +14,7 @@
 
 mod connection;
 mod frames;
+mod holding;
 mod inbound;
 mod message;
 mod outbound;
@@ -29,7 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 use standby_interface::Limit;
 use standby_interface::budget::{Client, Registration, Reservation};
 
-use crate::memory::{Account, Memory};
+use crate::memory::{Account, Charge, Memory};
 use crate::trace::Trace;
 
 use connection::OpenCall;
@@ -61,6 +62,8 @@ struct Shared {
     connection: Arc<Connection>,
     /// Whether the service's messages reach the client unchanged.
     is_direct: AtomicBool,
+    /// Covers the request once it has arrived.
+    request: Mutex<Option<Charge>>,
     sending: Mutex<Sending>,
     /// Drops a watch stream's queued events. Other calls have no backlog.
     release_backlog: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -78,6 +81,7 @@ impl Call {
         let shared = Arc::new(Shared {
             connection: Arc::clone(connection),
             is_direct: AtomicBool::new(true),
+            request: Mutex::default(),
             sending: Mutex::default(),
             release_backlog: OnceLock::new(),
             registration: OnceLock::new(),

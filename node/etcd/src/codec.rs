@@ -50,3 +50,41 @@ where
         ProstCodec::<T, U>::raw_decoder(settings())
     }
 }
+
+/// Follows the gRPC messages of a stream, whose frames may hold several or a part of one.
+#[derive(Default)]
+pub(crate) struct MessageCursor {
+    prefix: [u8; PREFIX_BYTES],
+    prefix_seen: usize,
+    /// The bytes that remain of the current message.
+    remaining: usize,
+    /// The declared size of the current message.
+    length: usize,
+    largest: usize,
+}
+
+impl MessageCursor {
+    /// Returns the number of messages whose prefix ends in `data`.
+    pub(crate) fn advance(&mut self, mut data: &[u8]) -> u64 {
+        let mut messages = 0;
+        while let Some((byte, rest)) = data.get(self.remaining..).and_then(<[u8]>::split_first) {
+            (data, self.remaining) = (rest, 0);
+            self.prefix[self.prefix_seen] = *byte;
+            self.prefix_seen = (self.prefix_seen + 1) % PREFIX_BYTES;
+            if self.prefix_seen == 0 {
+                let [_is_compressed, length @ ..] = self.prefix;
+                self.largest = self.largest.max(self.length);
+                self.length = u32::from_be_bytes(length) as usize;
+                self.remaining = self.length;
+                messages += 1;
+            }
+        }
+        self.remaining -= data.len();
+        messages
+    }
+
+    /// The most bytes that have passed of any one message.
+    pub(crate) fn largest_bytes(&self) -> usize {
+        self.largest.max(self.length - self.remaining)
+    }
+}

@@ -71,7 +71,7 @@ pub(crate) struct Connection {
 
 /// Counts an open call until this is dropped.
 pub(super) struct OpenCall {
-    kind: CallKind,
+    pub(super) kind: CallKind,
     connection: Arc<Connection>,
     charge: Charge,
     is_refused: AtomicBool,

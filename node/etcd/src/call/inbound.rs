@@ -13,14 +13,18 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::codec::MessageCursor;
 use crate::error::EtcdError;
 use crate::limits::BACKLOG_CHUNK_BYTES;
-use crate::memory::Charge;
+use crate::memory::{Account, Charge, Purpose};
 
 /// The part of a request stream that has arrived, and that the service has not read.
 struct Backlog {
     bytes: BytesMut,
     memory: Charge,
+    messages: MessageCursor,
+    /// Covers the decoder's buffer, which grows to the largest message and never shrinks.
+    decoder: Charge,
     /// How the stream ended, once it has.
     end: Option<Result<(), Status>>,
 }
@@ -31,17 +35,16 @@ struct Inbox {
     changed: Notify,
 }
 
-/// Reads `body` as it arrives, and charges it to `memory`. The stream fails if it does
+/// Reads `body` as it arrives, and charges it to `account`. The stream fails if it does
 /// not fit. A client that sends without reading would otherwise leave a whole HTTP/2 window of
 /// uncounted requests on each of its streams.
-pub(crate) fn read_ahead(body: Body, memory: Option<Charge>) -> Body {
-    let Some(memory) = memory else {
-        return body;
-    };
+pub(crate) fn read_ahead(body: Body, account: &Arc<Account>) -> Body {
     let inbox = Arc::new(Inbox {
         backlog: Mutex::new(Backlog {
             bytes: BytesMut::new(),
-            memory,
+            memory: account.charge(Purpose::Request, 0),
+            messages: MessageCursor::default(),
+            decoder: account.charge(Purpose::Stream, 0),
             end: None,
         }),
         changed: Notify::new(),
@@ -78,7 +81,7 @@ impl Inbox {
             {
                 let mut backlog = self.backlog.lock();
                 if !backlog.bytes.is_empty() {
-                    return Ok(Some(backlog.take_chunk()));
+                    return backlog.take_chunk().map(Some);
                 }
                 if let Some(end) = &backlog.end {
                     return end.clone().map(|()| None);
@@ -91,12 +94,21 @@ impl Inbox {
 
 impl Backlog {
     /// The chunks share one buffer, so its memory is returned only with the last one.
-    fn take_chunk(&mut self) -> Bytes {
-        if self.bytes.len() > BACKLOG_CHUNK_BYTES {
-            return self.bytes.split_to(BACKLOG_CHUNK_BYTES).freeze();
+    fn take_chunk(&mut self) -> Result<Bytes, Status> {
+        let chunk = if self.bytes.len() > BACKLOG_CHUNK_BYTES {
+            self.bytes.split_to(BACKLOG_CHUNK_BYTES)
+        } else {
+            self.memory.resize(0);
+            std::mem::take(&mut self.bytes)
+        };
+        self.messages.advance(&chunk);
+        // Whole chunks are charged, so that ordinary streams are all charged alike.
+        let buffered = self.messages.largest_bytes() / BACKLOG_CHUNK_BYTES * BACKLOG_CHUNK_BYTES;
+        let more = buffered as u64 - self.decoder.bytes();
+        if more > 0 && !self.decoder.grow(more) {
+            return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
         }
-        self.memory.resize(0);
-        std::mem::take(&mut self.bytes).freeze()
+        Ok(chunk.freeze())
     }
 
     fn push(&mut self, data: &[u8]) -> Result<(), Status> {

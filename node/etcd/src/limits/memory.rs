@@ -3,6 +3,11 @@
 /// A write that waits for its commit is charged this many copies: its entry, and the one on its way
 /// to the disk or the state.
 pub const MEMORY_WRITE_COPIES: u64 = 2;
+/// The charge for a call covers this much data, so that ordinary calls are all charged alike.
+pub const MEMORY_CALL_DATA_BYTES: u64 = 1 << 10;
+/// A waiter or an observer is charged this many copies of its queue's name, in addition to its request:
+/// both ends of the queue's range, and its own key.
+pub const MEMORY_QUEUE_NAME_COPIES: u64 = 3;
 /// A request may have at most the limit divided by this, whatever `--max-request-bytes` says. Each node
 /// holds it several times on its way to the log, the state and the watchers.
 pub const MEMORY_REQUEST_DIVISOR: u64 = 16;

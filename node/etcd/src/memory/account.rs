@@ -238,7 +238,11 @@ impl Charge {
             },
             Purpose::Request | Purpose::Write => Demand::Request { bytes: self.bytes },
             // These are allocated before the node could refuse them.
-            Purpose::Connection | Purpose::Table | Purpose::Queued | Purpose::Frame => return true,
+            Purpose::Connection
+            | Purpose::Table
+            | Purpose::Queued
+            | Purpose::Received
+            | Purpose::Frame => return true,
         };
         let is_passing = self.purpose.is_passing();
         let fits = usage.admits(demand, self.account.share(Charged::passing));

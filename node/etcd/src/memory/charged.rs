@@ -19,7 +19,7 @@ pub(crate) const MEMORY_CALL_BYTES: u64 = 8 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Purpose {
     Connection,
-    /// A watcher, or a call that may stay open for days.
+    /// A watcher, or a call that may stay open for days, with the data that it keeps.
     Stream,
     /// A connection's table of HTTP/2 streams, which never shrinks.
     Table,
@@ -29,6 +29,8 @@ pub(crate) enum Purpose {
     Queued,
     /// A request that is still arriving, or that its stream has not handled yet.
     Request,
+    /// A complete request whose call ends by itself. It waits for the node, and not for its client.
+    Received,
     /// The copies of an admitted write, until it is applied.
     Write,
     /// A part of a response that the connection has taken but not written.

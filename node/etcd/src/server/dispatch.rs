@@ -14,7 +14,7 @@ use tower::Service;
 use super::request_size::{Limited, MessageLimits};
 use super::switchover::SwitchoverProxy;
 use super::watch;
-use crate::call::read_ahead;
+use crate::call::{Call, read_ahead};
 use crate::http::HttpApi;
 use crate::pb::etcdserverpb::auth_server::AuthServer;
 use crate::pb::etcdserverpb::cluster_server::ClusterServer;
@@ -94,20 +94,24 @@ impl<H: Health> Servers<H> {
             .get(1..)
             .and_then(|path| path.split_once('/'))
             .map(|(name, _)| name);
-        let charge = |request: &Request<Body>| self.limits.account(request.extensions()).request();
-        let streamed = |request: Request<Body>| {
-            let memory = charge(&request);
-            request.map(|body| read_ahead(body, memory))
+        // Without a memory limit, no request is charged.
+        let payer = |request: &Request<Body>| {
+            self.limits.memory().limit()?;
+            request.extensions().get::<Call>().cloned()
+        };
+        let streamed = |request: Request<Body>| match payer(&request) {
+            Some(call) => request.map(|body| read_ahead(body, call.account())),
+            None => request,
         };
         let single = |request: Request<Body>| {
-            let memory = charge(&request);
-            request.map(|body| Body::new(Limited::by_memory(body, memory)))
+            let call = payer(&request);
+            request.map(|body| Body::new(Limited::by_memory(body, call)))
         };
         match service {
             Some("etcdserverpb.KV") => {
                 let is_txn = path.ends_with("/Txn");
-                let memory = charge(&request);
-                let request = request.map(|body| self.limits.apply(body, memory, is_txn));
+                let call = payer(&request);
+                let request = request.map(|body| self.limits.apply(body, call, is_txn));
                 self.kv.clone().call(request)
             }
             Some("etcdserverpb.Watch") => {

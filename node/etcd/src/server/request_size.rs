@@ -1,5 +1,6 @@
 //! Limits a request while it arrives: its declared size, with etcd's error, the memory of all
-//! requests in flight, and the memory that decoding a transaction would take.
+//! requests in flight, and the memory that decoding a transaction would take. Once it is
+//! complete, its call takes over the charge.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -71,13 +72,13 @@ impl MessageLimits {
     pub(super) fn apply(
         &self,
         body: tonic::body::Body,
-        memory: Option<Charge>,
+        call: Option<Call>,
         is_txn: bool,
     ) -> Limited {
         Limited {
             max_bytes: self.message_bytes,
             operations_max: self.operations.filter(|_| is_txn),
-            ..Limited::by_memory(body, memory)
+            ..Limited::by_memory(body, call)
         }
     }
 }
@@ -96,20 +97,22 @@ pub(super) struct Limited {
     prefix_seen: usize,
     /// Covers the bytes received, because a client may declare a size and then stall.
     memory: Option<Charge>,
+    call: Option<Call>,
     operations: OperationCounter,
     /// `None` if the operations need not be counted.
     operations_max: Option<u64>,
 }
 
 impl Limited {
-    /// Only charges `body`, for a service that limits the size of its messages itself.
-    pub(super) fn by_memory(body: tonic::body::Body, memory: Option<Charge>) -> Self {
+    /// Only charges `body` to `call`, for a service that limits the size of its messages itself.
+    pub(super) fn by_memory(body: tonic::body::Body, call: Option<Call>) -> Self {
         Self {
             body,
             max_bytes: usize::MAX,
             prefix: [0; PREFIX_BYTES],
             prefix_seen: 0,
-            memory,
+            memory: call.as_ref().and_then(|call| call.account().request()),
+            call,
             operations: OperationCounter::default(),
             operations_max: None,
         }
@@ -136,6 +139,13 @@ impl Limited {
         }
         Ok(())
     }
+
+    /// Passes the charge for the complete request to its call.
+    fn finish(&mut self) -> Result<(), EtcdError> {
+        let bytes = self.memory.take().map_or(0, |memory| memory.bytes());
+        let call = self.call.take();
+        call.map_or(Ok(()), |call| call.keep_request(bytes))
+    }
 }
 
 impl Body for Limited {
@@ -150,14 +160,16 @@ impl Body for Limited {
             self.memory.iter_mut().for_each(Charge::note_waiting);
             return Poll::Pending;
         };
-        Poll::Ready(frame.map(|frame| {
-            let frame = frame?;
-            frame.data_ref().map_or(Ok(()), |data| self.check(data))?;
-            Ok(frame)
-        }))
+        let frame = frame.transpose()?;
+        match frame.as_ref().and_then(Frame::data_ref) {
+            Some(data) => self.check(data)?,
+            None => self.finish().map_err(Status::from)?,
+        }
+        Poll::Ready(frame.map(Ok))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        // The reader must poll for the end, at which the charge is passed on.
+        self.call.is_none() && self.body.is_end_stream()
     }
 }

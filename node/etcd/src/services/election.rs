@@ -39,7 +39,7 @@ impl Election for QueueService {
     ) -> Result<Response<CampaignResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
         let waiter = Waiter {
-            queue: Queue::named(&request.name),
+            queue: caller.queue(&request.name)?,
             lease: request.lease,
             value: Some(request.value),
             lost: NOT_LEADER,
@@ -74,7 +74,8 @@ impl Election for QueueService {
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
-        let mut head = caller.range(Queue::named(&request.name).head()).await?;
+        let queue = caller.queue(&request.name)?;
+        let mut head = caller.range(queue.head()).await?;
         let kv = head.get_mut().kvs.pop();
         let kv = kv.ok_or_else(|| Status::unknown(NO_LEADER))?;
         Ok(head.map(|head| LeaderResponse {
@@ -85,7 +86,7 @@ impl Election for QueueService {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
         let (caller, request) = Caller::of(self, request);
-        let queue = Queue::named(&request.name);
+        let queue = caller.queue(&request.name)?;
         let mut first = caller.range(queue.head()).await?;
         // A response with memory has its first message encoded at once, which needs a leader.
         let has_leader = !first.get_ref().kvs.is_empty();

@@ -1,8 +1,8 @@
-//! The Lock service. The head of a [`Queue`] holds the lock.
+//! The Lock service. The head of a [queue](super::queue) holds the lock.
 
 use tonic::{Request, Response, Status};
 
-use super::queue::{Caller, Queue, QueueService, Waiter};
+use super::queue::{Caller, QueueService, Waiter};
 use crate::pb::v3lockpb::lock_server::Lock;
 use crate::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
@@ -11,7 +11,7 @@ impl Lock for QueueService {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
         let waiter = Waiter {
-            queue: Queue::named(&request.name),
+            queue: caller.queue(&request.name)?,
             lease: request.lease,
             value: None,
             lost: "mutex: session is expired",

@@ -21,7 +21,8 @@ use super::lease::LeaseService;
 use super::node::Node;
 use crate::call::Call;
 use crate::error::EtcdError;
-use crate::limits::{QUEUE_LEASE_TTL_S, QUEUE_RECHECK_MS};
+use crate::limits::{MEMORY_QUEUE_NAME_COPIES, QUEUE_LEASE_TTL_S, QUEUE_RECHECK_MS};
+use crate::memory::Charge;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::kv_server::Kv as _;
 use crate::pb::etcdserverpb::lease_server::Lease as _;
@@ -57,21 +58,14 @@ impl QueueService {
 }
 
 /// The keys of one lock or election.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Queue {
     pub start: Bytes,
     pub end: Bytes,
+    _memory: Option<Charge>,
 }
 
 impl Queue {
-    pub fn named(name: &[u8]) -> Self {
-        Self {
-            start: [name, b"/"].concat().into(),
-            // The byte after the slash.
-            end: [name, b"0"].concat().into(),
-        }
-    }
-
     fn key_of(&self, lease: i64) -> Bytes {
         let sign = if lease < 0 { "-" } else { "" };
         let suffix = format!("{sign}{:x}", lease.unsigned_abs());
@@ -168,6 +162,21 @@ impl Caller {
         KvService::new(self.service.node.clone())
     }
 
+    fn call(&self) -> Call {
+        Call::of(&self.extensions, self.service.node.view().memory())
+    }
+
+    /// The queue called `name`, if the client has the memory for its keys.
+    pub fn queue(&self, name: &[u8]) -> Result<Queue, EtcdError> {
+        let bytes = MEMORY_QUEUE_NAME_COPIES * name.len() as u64;
+        Ok(Queue {
+            _memory: self.call().try_hold(bytes)?,
+            start: [name, b"/"].concat().into(),
+            // The byte after the slash.
+            end: [name, b"0"].concat().into(),
+        })
+    }
+
     /// The response holds memory that other reads may need.
     pub async fn range(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
         let response = self.kv().range(self.request(request)).await;
@@ -176,7 +185,7 @@ impl Caller {
 
     /// Passes `memory` to the message that the call's stream is about to yield.
     pub fn hold_for_next_message(&self, memory: Reservation) {
-        Call::of(&self.extensions, self.service.node.view().memory()).hold_for_next_message(memory);
+        self.call().hold_for_next_message(memory);
     }
 
     pub async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
@@ -358,6 +367,9 @@ impl Caller {
         after: i64,
     ) -> Result<i64, Status> {
         let QueueService { node, hub, .. } = &self.service;
+        // The caller and the watch each have a copy. The key may be another client's, and much longer than
+        // the queue's name. A refusal would cost a waiter its place, so the reclaimer decides instead.
+        let _memory = self.call().hold(2 * (key.len() + range_end.len()) as u64);
         loop {
             // Watch first, so that no change falls between the lookup and the wait.
             let watch = hub.open();

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use standby_etcd::error::EtcdError;
 use standby_etcd::limits::{INLINE_READ_KEYS, QUEUE_RECHECK_MS};
 use standby_etcd::memory::Memory;
 use standby_etcd::pb::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
@@ -11,6 +12,7 @@ use standby_etcd::pb::v3electionpb::{CampaignRequest, LeaderRequest};
 use standby_etcd::pb::v3lockpb::LockRequest;
 use standby_etcd::pb::v3lockpb::lock_client::LockClient;
 use standby_etcd::state::{EtcdState, ReadView};
+use standby_interface::Limit;
 use standby_interface::limits::MEMORY_MIN_BYTES;
 use standby_store::engine::MemoryEngine;
 use tokio::task::JoinSet;
@@ -22,6 +24,8 @@ use super::*;
 const WAIT_LIMIT: Duration = Duration::from_mins(1);
 /// A value of this size is not read inline.
 const LARGE_VALUE_BYTES: usize = 70_000;
+/// A request of this size is below the default limit.
+const LARGE_REQUEST_BYTES: usize = 1_000 << 10;
 
 struct Store {
     server: LocalServer,
@@ -70,15 +74,29 @@ impl Store {
         metrics.lines().find_map(value).unwrap()
     }
 
-    /// Returns once `calls` wait for a change, for which each has a watcher.
-    async fn await_waiting(&self, calls: usize) {
-        let waiting = async {
-            while self.metric("etcd_debugging_mvcc_watcher_total").await != calls {
+    async fn await_metric(&self, name: &str, is_expected: impl Fn(usize) -> bool) {
+        let polling = async {
+            while !is_expected(self.metric(name).await) {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let waited = timeout(WAIT_LIMIT, waiting).await;
-        waited.expect("every call gets its reads done");
+        timeout(WAIT_LIMIT, polling).await.expect(name);
+    }
+
+    /// Returns once `calls` wait for a change, for which each has a watcher.
+    async fn await_waiting(&self, calls: usize) {
+        let name = "etcd_debugging_mvcc_watcher_total";
+        self.await_metric(name, |watchers| watchers == calls).await;
+    }
+
+    /// Checks that `copies` of a large request are charged until `call` is dropped.
+    async fn assert_charged_during<T>(&self, call: T, copies: usize) {
+        let name = "standby_etcd_client_memory_bytes";
+        let charged = self.metric(name).await;
+        assert!(charged >= copies * LARGE_REQUEST_BYTES, "{charged}");
+        drop(call);
+        let is_released = |bytes| bytes < LARGE_REQUEST_BYTES / 2;
+        self.await_metric(name, is_released).await;
     }
 
     /// Checks that the whole budget is free, and that another client can list.
@@ -177,4 +195,69 @@ async fn a_candidate_with_a_large_value_waits_without_the_budget_and_wins() {
     store.delete("e/leader", "").await;
     let won = timeout(WAIT_LIMIT, candidate).await.unwrap();
     assert!(won.unwrap().unwrap().into_inner().leader.is_some());
+}
+
+#[tokio::test]
+async fn a_waiting_candidate_is_charged_for_its_value() {
+    let store = Store::start().await;
+    store.put("e/leader", 0).await;
+    let mut elections = ElectionClient::new(store.channel.clone());
+    let mut candidate = JoinSet::new();
+    candidate.spawn(async move { elections.campaign(campaign(LARGE_REQUEST_BYTES)).await });
+    store.await_waiting(1).await;
+    store.assert_charged_during(candidate, 1).await;
+}
+
+#[tokio::test]
+async fn an_observer_is_charged_for_the_key_of_its_leader() {
+    let store = Store::start().await;
+    let key = format!("e/{}", "x".repeat(LARGE_REQUEST_BYTES));
+    store.put(&key, 0).await;
+    let mut elections = ElectionClient::new(store.channel.clone());
+    let mut observer = elections.observe(leader_of("e")).await.unwrap();
+    observer.get_mut().message().await.unwrap().unwrap();
+    store.await_waiting(1).await;
+    store.assert_charged_during(observer, 2).await;
+}
+
+#[tokio::test]
+async fn a_stream_is_charged_for_the_buffer_of_its_largest_request() {
+    let store = Store::start().await;
+    let create = WatchCreateRequest {
+        key: vec![b'z'; LARGE_REQUEST_BYTES].into(),
+        range_end: "a".into(),
+        ..WatchCreateRequest::default()
+    };
+    let create = WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(create)),
+    };
+    let requests = tokio_stream::once(create).chain(tokio_stream::pending());
+    let channel = connect(&store.server).await;
+    let mut stream = WatchClient::new(channel).watch(requests).await.unwrap();
+    // The range is empty, so the stream has no watcher to be charged for.
+    assert!(stream.get_mut().message().await.unwrap().unwrap().canceled);
+    let charged = store.metric("standby_etcd_client_memory_bytes").await;
+    assert!(charged >= LARGE_REQUEST_BYTES, "{charged}");
+}
+
+#[tokio::test]
+async fn observers_of_long_names_are_refused_before_they_fill_the_memory() {
+    let store = Store::start().await;
+    let name = Bytes::from(vec![b'x'; LARGE_REQUEST_BYTES]);
+    let mut elections = ElectionClient::new(store.channel.clone());
+    let mut observers = Vec::new();
+    let refusal = loop {
+        match elections.observe(leader_of(name.clone())).await {
+            Ok(observer) => observers.push(observer),
+            Err(status) => break status,
+        }
+        // Each has both ends of its range, and its watch has them again.
+        let held_bytes = 4 * observers.len() * LARGE_REQUEST_BYTES;
+        assert!((held_bytes as u64) < MEMORY_MIN_BYTES);
+    };
+    assert!(observers.len() > 1, "{refusal}");
+    let expected = EtcdError::TooManyRequests(Limit::RequestMemory);
+    assert_eq!(refusal.message(), expected.to_string());
+    let mut other = KvClient::new(connect(&store.server).await);
+    other.put(put("a")).await.unwrap();
 }

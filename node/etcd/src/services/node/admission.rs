@@ -54,11 +54,14 @@ impl Node {
     ) -> Result<(Option<Charge>, Option<OwnedSemaphorePermit>), EtcdError> {
         let account = Call::account_of(extensions, self.view().memory());
         let mut memory = account.charge_if_limited(Purpose::Write);
-        if memory
-            .as_mut()
-            .is_some_and(|memory| !memory.grow(MEMORY_WRITE_COPIES * cost_bytes))
-        {
-            return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
+        if let Some(memory) = &mut memory {
+            let bytes = MEMORY_WRITE_COPIES * cost_bytes;
+            if let Some(call) = extensions.get::<Call>() {
+                call.pass_request_to_write(bytes);
+            }
+            if !memory.grow(bytes) {
+                return Err(EtcdError::TooManyRequests(Limit::RequestMemory));
+            }
         }
         let mut permit = None;
         // This comes first, because a tenant's refusal must not raise the store's alarm.
