@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::{Body as _, Frame};
+use standby_core::texts::etcd::LARGER_THAN;
 use standby_interface::Limit;
 use tonic::Status;
 use tonic::body::Body;
@@ -55,12 +56,13 @@ impl Documents {
                 return Ok(Some(part));
             }
             let size = joined.len() + part.len();
-            if size > self.limits.message_bytes() * GATEWAY_JSON_FACTOR {
+            let max_bytes = self.limits.message_bytes() * GATEWAY_JSON_FACTOR;
+            if size > max_bytes {
                 let unread = self
                     .body
                     .as_ref()
                     .map_or(0, |body| body.size_hint().lower());
-                return Err(self.limits.exceeded_by(size as u64 + unread));
+                return Err(too_large(size as u64 + unread, max_bytes));
             }
             if (memory.as_mut()).is_some_and(|memory| !memory.grow(part.len() as u64)) {
                 return Err(EtcdError::TooManyRequests(Limit::RequestMemory).into());
@@ -107,4 +109,12 @@ impl Documents {
             let _ = tokio::time::timeout(Duration::from_millis(GATEWAY_DISCARD_MS), discard).await;
         }
     }
+}
+
+fn too_large(given: u64, max: usize) -> Status {
+    Limit::RequestSize.record(None);
+    Status::resource_exhausted(format!(
+        "standby: the JSON request is {LARGER_THAN} max ({given} vs. {max}), which follows from \
+         --max-request-bytes"
+    ))
 }

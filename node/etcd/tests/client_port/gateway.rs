@@ -127,7 +127,8 @@ async fn body_far_above_the_limit_is_refused_before_it_is_parsed() {
     let (status, body) = read(send(&server.url, put).await).await;
     assert_eq!((status, &body["code"]), (429, &json!(8)));
     let text = body["message"].as_str().unwrap();
-    assert!(text.starts_with("grpc: received message larger than max"));
+    assert!(text.starts_with("standby: the JSON request is larger than max"));
+    assert!(text.contains(&format!(" vs. {})", 4 << 20)), "{text}");
 }
 
 #[tokio::test]
