@@ -25,7 +25,7 @@ pub const WATCH_HISTORY_EVENTS_EACH: usize = 64;
 pub const WATCH_HISTORY_WATCHERS_MIN: usize = 1_024;
 /// Maximum bytes scanned by one history read. A read cannot be canceled and may match nothing.
 pub const WATCH_SCAN_MAX_BYTES: usize = 16 << 20;
-/// Maximum number of index keys that one history read searches, and of the changes that it takes from them.
+/// Maximum number of changed keys that one history read searches, and of the changes that it takes from them.
 pub const WATCH_INDEX_KEYS_MAX: usize = 10_000;
 /// Fewer revisions than this are cheaper to scan than to search the index for.
 pub const WATCH_SEARCH_REVISIONS_MIN: i64 = 100;

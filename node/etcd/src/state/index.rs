@@ -26,6 +26,7 @@ pub(crate) use self::batch::{Change, LoadBatch};
 use self::listings::Listings;
 use self::tree::{Node, Span};
 use self::versions::Versions;
+use crate::limits::INDEX_NODE_ITEMS_MAX;
 use crate::memory::Footprint;
 
 /// A revision and the number of a change within it.
@@ -222,7 +223,7 @@ impl KeyIndex {
 
     /// Returns the changes to `ranges` in order, from the revision `from` on. The second value is the
     /// revision up to which they are complete: `to`, or less if there are more than `max`. Returns `None`
-    /// if more than `max` keys would have to be searched, or if `from` alone has about that many changes.
+    /// if about `max` keys or more have changed, or if `from` alone has about that many changes.
     pub fn changes<'a>(
         &self,
         ranges: impl Iterator<Item = KeyRange<'a>>,
@@ -232,11 +233,15 @@ impl KeyIndex {
     ) -> Option<(Vec<Rev>, i64)> {
         let is_unchanged = |node: &Node| node.is_unchanged_from(from);
         let mut revs: Vec<Rev> = Vec::new();
-        let mut visited = 0;
+        // A change makes the search visit its whole leaf, so a leaf of unchanged keys counts as one change.
+        let work_max = max.saturating_mul(INDEX_NODE_ITEMS_MAX);
+        let mut work = 0;
         for range in ranges {
-            let before = visited;
+            let before = work;
             let searched = self.walk(range, &is_unchanged, &mut |_, versions| {
-                for rev in versions.changes_from(from) {
+                let mut changes = versions.changes_from(from).peekable();
+                work += changes.peek().map_or(1, |_| INDEX_NODE_ITEMS_MAX);
+                for rev in changes {
                     if rev.main > to {
                         break;
                     }
@@ -246,12 +251,11 @@ impl KeyIndex {
                         revs.retain(|rev| rev.main <= to);
                     }
                 }
-                visited += 1;
-                continue_if(visited <= max && to >= from)
+                continue_if(work <= work_max && to >= from)
             });
             // A range without keys also costs a search.
-            visited = visited.max(before + 1);
-            if searched.is_break() || visited > max {
+            work = work.max(before + INDEX_NODE_ITEMS_MAX);
+            if searched.is_break() || work > work_max {
                 return None;
             }
         }

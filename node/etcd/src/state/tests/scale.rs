@@ -6,6 +6,7 @@ use std::ops::Range;
 use super::*;
 use crate::limits::{
     DELETE_KEYS_BYTES, INDEX_LOAD_BYTES, WATCH_HISTORY_BYTES, WATCH_HISTORY_EVENTS_EACH,
+    WATCH_INDEX_KEYS_MAX,
 };
 use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
@@ -201,4 +202,19 @@ fn resuming_a_watch_on_quiet_keys_does_not_search_them() {
         })
     });
     assert!(steps[1] < 2 * steps[0], "{steps:?}");
+}
+
+#[test]
+fn scattered_changes_to_a_large_prefix_are_found_in_the_index() {
+    let mut m = Machine::new();
+    put_keys(&mut m, 0..30_000);
+    put_keys(&mut m, (0..30_000).step_by(75));
+    let core = m.state.shared.core.read();
+    let changes = |max| {
+        let prefix = std::iter::once(crate::state::index::KeyRange::new(b"k", b"l"));
+        core.index.changes(prefix, 3, 9, max)
+    };
+    let (revs, to) = changes(WATCH_INDEX_KEYS_MAX).expect("no scan of the history is needed");
+    assert_eq!((revs.len(), to), (400, 9));
+    assert_eq!(changes(400), None, "unchanged keys still count");
 }
