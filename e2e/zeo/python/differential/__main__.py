@@ -38,6 +38,7 @@ def kind_of(step: Step, reply: Any) -> str:
 def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> bool:
     generator = Generator(seed, stock)
     writes: list[str] = []
+    copied: set[str] = set()
     for number in range(steps):
         step = generator.next()
         size = stock.size() if step[0] == "pack" else None
@@ -60,7 +61,17 @@ def run(seed: int, steps: int, stock: Side, node: Side, kinds: Counter[str]) -> 
         if step[0] in ("commit", "restart", "pack"):
             writes.append(f"{number}: {show(step)} -> {show(expected)}")
         generator.observe(step, expected)
-        kinds[kind_of(step, expected)] += 1
+        kind = kind_of(step, expected)
+        kinds[kind] += 1
+        # A copy reads everything, so it follows each pack, but only the first write of other kinds.
+        if kind == "pack" or (step[0] in ("commit", "restart") and kind not in copied):
+            copied.add(kind)
+            copy = node.run("copy_out")
+            if copy != stock.iterate(None, None):
+                print(*writes[-CONTEXT_STEPS:], sep="\n")
+                print(f"seed {seed}: the copy after step {number} differs: {show(copy)}")
+                return False
+            kinds["copy_out"] += 1
     return True
 
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import sys
+import tempfile
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -14,6 +16,7 @@ from persistent.timestamp import TimeStamp
 from ZEO.ClientStorage import ClientStorage
 from ZEO.Exceptions import ServerException
 from ZODB.Connection import TransactionMetaData
+from ZODB.FileStorage import FileStorage
 from ZODB.POSException import ConflictError, POSError, UndoError
 from ZODB.utils import maxtid, p64, u64
 
@@ -60,6 +63,16 @@ class _Invalidations:
         return data
 
     untransform_record_data = transform_record_data
+
+
+def _contents(iterator: Any) -> list[tuple[Any, ...]]:
+    """Has the last record of each object, because FileStorage also keeps the replaced ones."""
+    transactions = [
+        (t.tid, t.status, t.user, t.description, t.extension, {r.oid: r.data for r in t})
+        for t in iterator
+    ]
+    # A node keeps its last transaction even if a pack leaves it without records.
+    return [t for t in transactions if t[1] != "p" or t[-1]]
 
 
 class Side:
@@ -208,13 +221,16 @@ class Side:
         return content
 
     def iterate(self, start: bytes | None, stop: bytes | None) -> Any:
-        """Compares the last record of each object: FileStorage also keeps the replaced ones."""
-        transactions = [
-            (t.tid, t.status, t.user, t.description, t.extension, {r.oid: r.data for r in t})
-            for t in self._observer.iterator(start, stop)
-        ]
-        # A node keeps its last transaction even if a pack leaves it without records.
-        return [t for t in transactions if t[1] != "p" or t[-1]]
+        return _contents(self._observer.iterator(start, stop))
+
+    def copy_out(self) -> Any:
+        """Copies the records into a Data.fs, as zodbconvert does, and returns what that holds."""
+        with (
+            tempfile.TemporaryDirectory(dir=self._directory) as directory,
+            contextlib.closing(FileStorage(f"{directory}/Data.fs")) as copy,
+        ):
+            copy.copyTransactionsFrom(self._observer)
+            return _contents(copy.iterator())
 
     def current_record(self, oid: bytes | None, oids: int) -> Any:
         """A node skips deleted objects. runzeo names them as next, and then raises POSKeyError."""

@@ -4,7 +4,8 @@ use crate::support::run_with_node;
 
 /// Outcomes that a run must have compared, so that a change of the generator cannot empty the test.
 const REQUIRED: &str = "commit commit:resolved commit:ConflictError commit:ReadConflictError undo \
-                        undo:UndoError blob history iterate pack restart loadBefore:POSKeyError";
+                        undo:UndoError blob history iterate pack restart loadBefore:POSKeyError \
+                        copy_out";
 
 fn compare(arguments: &str) {
     let line = format!("{arguments} --require {REQUIRED}");

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use standby_interface::Limit;
 use standby_zeo_protocol::{Oid, Tid, Value, extension};
-use standby_zeo_store::{Part, Record, Scan, Scanned, StoreError, Transaction};
+use standby_zeo_store::{Part, Reader, Record, Scan, Scanned, StoreError, Transaction};
 
 use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
@@ -161,7 +161,8 @@ impl Connection {
                 self.link.reply_with_record(args.id(), size, move |meter| {
                     meter.add_record(&reader, oid, tid)?;
                     let packed = || storage_error(format!("{tid} was packed during the iteration"));
-                    let item = record_item(reader.record(oid, tid)?.ok_or_else(packed)?);
+                    let record = reader.record(oid, tid)?.ok_or_else(packed)?;
+                    let item = record_item(record, &reader)?;
                     Ok(if is_batch {
                         Value::List(vec![item])
                     } else {
@@ -185,7 +186,8 @@ impl Connection {
         let read = {
             let turn = self.link.turn().await?;
             let wanted_bytes = self.read_ahead_bytes(&mut cursor);
-            turn.spawn_blocking(move || cursor.read(wanted_bytes))
+            let reader = self.shared.reader.clone();
+            turn.spawn_blocking(move || cursor.read(wanted_bytes, &reader))
         };
         read.await
             .map_err(|panic| Failure::Closed(panic.to_string()))?
@@ -240,7 +242,7 @@ impl Cursor {
     }
 
     /// Reads items until they take `wanted` bytes.
-    fn read(mut self, wanted: usize) -> Outcome<Self> {
+    fn read(mut self, wanted: usize, reader: &Reader) -> Outcome<Self> {
         let mut bytes = 0;
         while bytes < wanted {
             let room = match self.kind {
@@ -267,7 +269,7 @@ impl Cursor {
                     bytes += size;
                     // A copy does not keep the read buffer alive.
                     record.data = record.data.as_deref().map(Bytes::copy_from_slice);
-                    Item::Record(record_item(record))
+                    Item::Record(record_item(record, reader)?)
                 }
                 Some(Err(
                     error @ StoreError::Unreadable {
@@ -315,7 +317,7 @@ fn transaction_item(transaction: Transaction, raw_extension: bool) -> Value {
     Value::Tuple(item)
 }
 
-fn record_item(record: Record) -> Value {
+fn record_item(record: Record, reader: &Reader) -> Result<Value, StoreError> {
     let Record {
         oid,
         tid,
@@ -323,7 +325,13 @@ fn record_item(record: Record) -> Value {
         data_txn,
         ..
     } = record;
-    Value::Tuple(vec![oid.into(), tid.into(), data.into(), data_txn.into()])
+    // `FileStorage` refuses to restore a record that names a transaction which a pack has removed.
+    let data_txn = match data_txn {
+        Some(source) if reader.keeps(oid, source)? => Some(source),
+        _ => None,
+    };
+    let fields = vec![oid.into(), tid.into(), data.into(), data_txn.into()];
+    Ok(Value::Tuple(fields))
 }
 
 fn iterator_id(args: Arguments<'_>) -> Outcome<i64> {

@@ -4,8 +4,10 @@ use base64::Engine as _;
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_transfer::Client;
 use standby_zeo_transfer::client::TransactionId;
+use standby_zeo_transfer::history::{History, Item};
 
 use crate::harness::{Node, conflict_serials, data, record};
+use crate::pack::{FUTURE, object};
 
 const X: Oid = Oid(1);
 
@@ -101,4 +103,32 @@ async fn an_undo_does_not_wait_for_the_memory_of_its_own_vote() {
     let padding = Value::Bytes(vec![0; 2 << 20].into());
     let voted = client.call("vote", (id, padding)).await.unwrap();
     assert_eq!(voted, Value::List(vec![X.into()]));
+}
+
+/// The transaction whose data the last record of `tid` repeats, according to the iterator.
+async fn repeated_by(client: &mut Client, tid: Tid) -> Option<Tid> {
+    let mut history = History::open(client, tid, tid).await.unwrap();
+    let mut last = None;
+    while let Some(item) = history.next(client).await.unwrap() {
+        if let Item::Record(record) = item {
+            last = Some(record);
+        }
+    }
+    last.unwrap().data_txn
+}
+
+#[tokio::test]
+async fn the_iterator_names_the_revision_of_an_undo_only_until_it_is_packed() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let (right, wrong) = (object(&[]), object(&[0]));
+    let first = client.commit(&[(Oid::ROOT, Tid::ZERO, &right)]).await;
+    let first = first.unwrap();
+    let edit = client.commit(&[(Oid::ROOT, first, &wrong)]).await.unwrap();
+    let id = begin_undo(&mut client, &[edit]);
+    client.call("vote", (id,)).await.unwrap();
+    let undo = client.finish(id).await.unwrap();
+    assert_eq!(repeated_by(&mut client, undo).await, Some(first));
+    client.call("pack", (FUTURE, true)).await.unwrap();
+    assert_eq!(repeated_by(&mut client, undo).await, None);
 }
