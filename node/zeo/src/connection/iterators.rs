@@ -3,6 +3,9 @@
 //! Damage raises an error. An export passes an extra argument, and then gets an item whose extra
 //! last field says what is wrong. It also asks for an iterator of batches, which returns
 //! transactions and their records in one sequence, as many at a time as the output has room for.
+//!
+//! An export asks for many batches at once, and cannot know their sizes. So the first call of such a
+//! *round* says how many bytes it may have, and once those are sent, the other calls get empty batches.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -39,6 +42,8 @@ struct Cursor {
     ahead: VecDeque<Item>,
     /// The reservation for `ahead`.
     memory: Share,
+    /// The bytes that are left of the current round of batches.
+    round_bytes: usize,
 }
 
 enum Item {
@@ -152,8 +157,20 @@ impl Connection {
     pub(super) async fn next_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let id = iterator_id(args)?;
         let cursor = self.iterators.records.remove(&id);
-        let mut cursor = self.fill(cursor.ok_or_else(|| key_error(id))?).await?;
+        let mut cursor = cursor.ok_or_else(|| key_error(id))?;
         let is_batch = cursor.kind == Kind::Batches;
+        if is_batch {
+            let given = args
+                .value(1)
+                .as_int()
+                .and_then(|bytes| bytes.try_into().ok());
+            cursor.round_bytes = given.unwrap_or(cursor.round_bytes);
+            if cursor.round_bytes == 0 && cursor.ahead.is_empty() {
+                self.iterators.records.insert(id, cursor);
+                return Ok(Some(Value::List(Vec::new())));
+            }
+        }
+        let mut cursor = self.fill(cursor).await?;
         let reply = match cursor.pop() {
             None => return Ok(NONE),
             Some(Item::Large(oid, tid, size)) => {
@@ -216,6 +233,7 @@ impl Cursor {
             unread: Some(scan),
             ahead: VecDeque::new(),
             memory: Share::default(),
+            round_bytes: usize::MAX,
         }
     }
 
@@ -261,12 +279,12 @@ impl Cursor {
                 }
                 Some(Ok(Scanned::Record(mut record))) => {
                     let size = record.data.as_ref().map_or(0, Bytes::len);
+                    bytes += size;
                     if size > room {
                         self.ahead
                             .push_back(Item::Large(record.oid, record.tid, size));
                         break;
                     }
-                    bytes += size;
                     // A copy does not keep the read buffer alive.
                     record.data = record.data.as_deref().map(Bytes::copy_from_slice);
                     Item::Record(record_item(record, reader)?)
@@ -294,6 +312,7 @@ impl Cursor {
             bytes += 2 * MESSAGE_OVERHEAD_BYTES;
             self.ahead.push_back(item);
         }
+        self.round_bytes = self.round_bytes.saturating_sub(bytes);
         self.unread.iter_mut().for_each(Scan::release_buffer);
         Ok(self)
     }

@@ -9,6 +9,7 @@ use standby_zeo_protocol::datafs::{Magic, Record, Transaction, Writer};
 use standby_zeo_protocol::{Oid, Tid, Value};
 use standby_zeo_store::blob_path;
 use standby_zeo_transfer::history::{History, Item};
+use standby_zeo_transfer::limits::EXPORT_BYTES;
 use standby_zeo_transfer::{
     CheckOptions, Client, ClientOptions, Export, ExportOptions, Import, ImportOptions, Summary,
     TransferError, check, end_import,
@@ -373,4 +374,30 @@ async fn a_check_does_not_take_a_pack_for_damage() {
         matches!(result, Err(TransferError::PackedDuringCheck)),
         "{result:?}"
     );
+}
+
+#[tokio::test]
+async fn a_round_of_an_export_stays_bounded_when_large_records_follow_small_ones() {
+    const LARGE_BYTES: usize = 2 << 20;
+    let node = Node::start();
+    let mut client = node.client().await;
+    // Each record takes two replies. The rounds double, so that after the small records has 32 requests.
+    let sizes = [[300 << 10; 16], [LARGE_BYTES; 16]].concat();
+    for (oid, size) in (0..).zip(&sizes) {
+        let id = client.begin();
+        client.store(id, (Oid(oid), Tid::ZERO, &vec![0; *size][..]));
+        client.vote(id).await.unwrap();
+        client.finish(id).await.unwrap();
+    }
+    let opened = History::open(&mut client, Tid::ZERO, Tid::MAX).await;
+    let mut history = opened.unwrap();
+    let mut received = Vec::new();
+    while let Some(item) = history.next(&mut client).await.unwrap() {
+        let buffered = history.buffered_bytes();
+        assert!(buffered <= EXPORT_BYTES + 2 * LARGE_BYTES, "{buffered}");
+        if let Item::Record(record) = item {
+            received.push(record.data.unwrap().len());
+        }
+    }
+    assert_eq!(received, sizes);
 }

@@ -3,7 +3,8 @@
 //! ZEO's iterators return one item per call, and opening a transaction's records needs its ID. So
 //! one iterator runs a batch ahead to learn the IDs, a second follows to open the records, and
 //! records are requested speculatively, because their number is unknown. A Standby node has an
-//! iterator of batches instead, which is read like the records of a single transaction.
+//! iterator of batches instead, which is read like the records of a single transaction. It also ends a
+//! round trip at a given size. With other servers, that size can only be judged by earlier replies.
 
 use std::collections::VecDeque;
 
@@ -73,8 +74,8 @@ pub struct History {
     follower: Value,
     /// The server can return extensions as they are stored. The stock server cannot.
     raw_extensions: bool,
-    /// Converts a reply of `iterator_record_next`.
-    parse_items: fn(&Value) -> Option<Vec<Parsed>>,
+    /// Whether the replies of `iterator_record_next` are batches.
+    has_batches: bool,
     batch: VecDeque<Open>,
     buffered_bytes: usize,
     /// The size of the largest recent reply.
@@ -91,14 +92,13 @@ impl History {
             leader: None,
             follower: Value::None,
             raw_extensions: remote.is_extended(),
-            parse_items: |reply| Some(vec![parse_record(reply)?]),
+            has_batches: remote.has_batches,
             batch: VecDeque::new(),
             buffered_bytes: 0,
             reply_bytes: EXPORT_BYTES,
             damage: None,
         };
         if remote.has_batches {
-            history.parse_items = parse_batch;
             history.batch.push_back(Open {
                 items: VecDeque::new(),
                 iterator: Some(client.call("iterator_start", (first, last, true)).await?),
@@ -120,6 +120,11 @@ impl History {
     /// their transaction.
     pub(crate) fn take_damage(&mut self) -> Vec<Damage> {
         self.damage.as_mut().map_or_default(std::mem::take)
+    }
+
+    /// The size of the items that were received, but not returned yet.
+    pub const fn buffered_bytes(&self) -> usize {
+        self.buffered_bytes
     }
 
     fn request_transaction(&self, client: &mut Client, iterator: Option<&Value>) -> Pending {
@@ -201,13 +206,23 @@ impl History {
             }
             budget_behind = budget_behind.saturating_sub(count);
             budget = budget_behind;
-            let requests =
-                (0..count).map(|_| client.request("iterator_record_next", (&open.iterator,)));
+            let requests = (0..count).map(|number| {
+                if self.has_batches && number == 0 {
+                    client.request("iterator_record_next", (&open.iterator, EXPORT_BYTES))
+                } else {
+                    client.request("iterator_record_next", (&open.iterator,))
+                }
+            });
             rounds.push((requests.collect(), open));
         }
         self.reply_bytes /= 4;
+        let parse_items: fn(&Value) -> Option<Vec<Parsed>> = if self.has_batches {
+            parse_batch
+        } else {
+            |reply| Some(vec![parse_record(reply)?])
+        };
         for (requests, open) in rounds {
-            let (replies, exhausted) = collect(client, requests, self.parse_items).await?;
+            let (replies, exhausted) = collect(client, requests, parse_items).await?;
             if exhausted {
                 open.iterator = None;
             }

@@ -41,8 +41,8 @@ pub(crate) const EXPORT_TRANSACTIONS: usize = 128;
 /// The most records, or batches of them, that an export requests in one round trip.
 pub(crate) const EXPORT_RECORDS: usize = 512;
 
-/// The record bytes that an export aims to hold at most, judging by the sizes of recent records.
-pub(crate) const EXPORT_BYTES: usize = 16 << 20;
+/// The record bytes that an export asks for in one round trip. A node exceeds them by at most two records.
+pub const EXPORT_BYTES: usize = 16 << 20;
 
 /// The most blobs that an export downloads in one round trip, each into an open file.
 pub(crate) const EXPORT_BLOBS: usize = 128;
