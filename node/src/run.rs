@@ -6,6 +6,7 @@ mod host;
 mod opening;
 mod ports;
 mod signals;
+mod systemd;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -200,6 +201,8 @@ async fn serve<I: Interface>(
     if config.standalone {
         engine.lead_alone();
         engine.feed_archivers(config, &tasks, &shutdown)?;
+        let notice = systemd::notify_when_ready(engine.replication());
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(notice));
     }
     tracing::info!(node = %engine.node, cluster = %engine.cluster_id, interface = I::NAME, %address, read_only,
         epoch = engine.stored_epoch.0, "node started");

@@ -1,7 +1,8 @@
 //! Graceful shutdown, client-requested switchover and full disks, with real processes.
 
 use std::fs::File;
-use std::process::Command;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use etcd_client::Client;
@@ -34,6 +35,30 @@ async fn sigterm_on_the_primary_switches_over_without_loss<W: Workload>() {
     let status = cluster.wait_for_exit(0).expect("the node exits");
     assert!(status.success(), "{status}");
     assert_holds::<W>(&cluster, 1, 51).await;
+}
+
+#[test]
+fn a_standalone_node_reports_readiness_to_systemd() {
+    for interface in ["--interface=etcd", "--interface=zeo"] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("notify");
+        let systemd = UnixDatagram::bind(&path).expect("bind");
+        let limit = Some(Duration::from_mins(1));
+        systemd.set_read_timeout(limit).expect("set a timeout");
+        let mut node = Command::new(binary())
+            .args(["--standalone", interface, "--data-dir"])
+            .arg(dir.path().join("data"))
+            .arg("--client-listen=127.0.0.1:0")
+            .env("NOTIFY_SOCKET", &path)
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("start");
+        let mut message = [0; 64];
+        let received = systemd.recv(&mut message);
+        node.kill().expect("kill");
+        node.wait().expect("the node exits");
+        assert_eq!(&message[..received.expect(interface)], b"READY=1\n");
+    }
 }
 
 #[test]
