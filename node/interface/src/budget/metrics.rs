@@ -50,6 +50,11 @@ impl Budget {
             "Large reads that wait for their turn or for memory.",
             |budget| budget.waiting() as u64,
         )?;
+        gauge(
+            "standby_node_longest_read_wait_seconds",
+            "For how long the oldest large read has waited for its turn or for memory.",
+            |budget| budget.longest_wait().as_secs(),
+        )?;
         registry.register(Box::new(self.shared.evictions.clone()))
     }
 }

@@ -272,3 +272,17 @@ async fn canceled_reads_delay_no_later_one() {
     scan(impatient, 100).await;
     assert!(budget.waiting() > 45, "{}", budget.waiting());
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_longest_wait_is_that_of_the_oldest_read_without_a_turn() {
+    let budget = budget();
+    let first = tokio::spawn(scan(budget.client(), 60_000));
+    for _ in 0..2 {
+        tokio::spawn(scan(budget.client(), 1));
+        sleep(Duration::from_secs(10)).await;
+    }
+    assert_eq!(budget.longest_wait().as_secs(), 20);
+    first.await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(budget.longest_wait(), Duration::ZERO);
+}

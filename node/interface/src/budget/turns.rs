@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -46,6 +47,7 @@ struct Waiter {
     cost_us: u64,
     /// Whether the turn continues a long read, however short it is itself.
     is_long: bool,
+    since: Instant,
     sender: oneshot::Sender<Grant>,
 }
 
@@ -184,6 +186,14 @@ impl Budget {
         self.shared.turns.lock().waiting.len()
     }
 
+    /// For how long the oldest of those reads has waited.
+    #[must_use]
+    pub fn longest_wait(&self) -> Duration {
+        let queue = self.shared.turns.lock();
+        let oldest = queue.waiting.values().map(|waiter| waiter.since).min();
+        oldest.map_or_default(|since| since.elapsed())
+    }
+
     /// Starts the turns that can run, and returns whether the next one lacks memory.
     pub(super) fn grant_turns(&self) -> bool {
         let mut grants = Vec::new();
@@ -283,6 +293,7 @@ impl Client {
             bytes,
             cost_us: cost_us + 1,
             is_long,
+            since: Instant::now(),
             sender,
         };
         let place = budget.shared.turns.lock().push(waiter);
