@@ -1,10 +1,12 @@
 //! Takes each call and background job to the largest input that the documented limits allow, on a primary
 //! and a standby in cgroups. Each must succeed or be refused by name, and both nodes must start again.
+//! The rows of [`waiting`] make many such calls wait at once.
 //!
 //! `OVERLOAD_ROW` selects the rows whose names contain it.
 
 mod etcd;
 mod grpc;
+mod waiting;
 mod zeo;
 
 use std::collections::BTreeSet;
@@ -157,7 +159,11 @@ async fn run(limit_mib: usize, wanted: impl Fn(&Row) -> bool) -> Result<()> {
     let _machine = take_machine().await?;
     let selected = std::env::var("OVERLOAD_ROW").unwrap_or_default();
     let mut failed = Vec::new();
-    for (interface, rows) in [(Interface::Etcd, etcd::ROWS), (Interface::Zeo, zeo::ROWS)] {
+    for (interface, rows) in [
+        (Interface::Etcd, etcd::ROWS),
+        (Interface::Etcd, waiting::ROWS),
+        (Interface::Zeo, zeo::ROWS),
+    ] {
         for row in rows.iter().filter(|row| wanted(row)) {
             let name = format!("{interface:?}, {}", row.name);
             if !name.contains(&selected) {

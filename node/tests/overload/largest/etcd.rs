@@ -182,7 +182,7 @@ async fn largest_json(nodes: &mut Nodes) -> Result<()> {
     Ok(())
 }
 
-fn txn(requests: impl IntoIterator<Item = request_op::Request>) -> pb::TxnRequest {
+pub fn txn(requests: impl IntoIterator<Item = request_op::Request>) -> pb::TxnRequest {
     let op = |request| pb::RequestOp {
         request: Some(request),
     };

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::{Buf, BufMut};
+use futures::{StreamExt as _, stream};
 use prost::encoding::{DecodeContext, WireType, encode_key, encode_varint, skip_field};
 use prost::{DecodeError, Message};
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor, MethodDescriptor};
@@ -61,6 +62,18 @@ impl Client {
         Ok(call.await?.into_inner())
     }
 
+    /// Makes a call, and ends when the node ends it. A stream of requests stays open after the first.
+    pub async fn keep_open(mut self, method: MethodDescriptor, request: Encoded) -> Result<()> {
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        let more = stream::pending().take(method.is_client_streaming().into());
+        let requests = Request::new(stream::iter([request]).chain(more));
+        self.0.ready().await?;
+        let codec = ProstCodec::<_, ()>::new();
+        let mut responses = self.0.streaming(requests, path.parse()?, codec).await?;
+        while responses.get_mut().message().await?.is_some() {}
+        Ok(())
+    }
+
     /// Makes a call, and discards its responses. It leaves those that never end once they have begun.
     pub async fn call(&self, name: &str, request: impl Message + 'static) -> Result<()> {
         let call = async {
@@ -96,6 +109,12 @@ impl Client {
 /// A message that is sent as it is.
 #[derive(Clone, Debug)]
 pub struct Encoded(Vec<u8>);
+
+impl Encoded {
+    pub fn of(message: &impl Message) -> Self {
+        Self(message.encode_to_vec())
+    }
+}
 
 impl Message for Encoded {
     fn encode_raw(&self, out: &mut impl BufMut) {
