@@ -14,6 +14,7 @@
 
 mod connection;
 mod frames;
+mod holding;
 mod inbound;
 mod message;
 mod outbound;
@@ -29,7 +30,7 @@ use parking_lot::{Mutex, MutexGuard};
 use standby_interface::Limit;
 use standby_interface::budget::{Client, Registration, Reservation};
 
-use crate::memory::{Account, Memory};
+use crate::memory::{Account, Charge, Memory};
 use crate::trace::Trace;
 
 use connection::OpenCall;
@@ -38,7 +39,7 @@ pub(crate) use frames::Frames;
 pub(crate) use inbound::read_ahead;
 pub(crate) use outbound::Outbound;
 pub use pieces::Pieces;
-pub(crate) use reading::Effort;
+pub(crate) use reading::{Effort, Reserved};
 use sending::Sending;
 pub(crate) use throttle::Throttled;
 
@@ -61,6 +62,8 @@ struct Shared {
     connection: Arc<Connection>,
     /// Whether the service's messages reach the client unchanged.
     is_direct: AtomicBool,
+    /// Covers the request once it has arrived.
+    request: Mutex<Option<Charge>>,
     sending: Mutex<Sending>,
     /// Drops a watch stream's queued events. Other calls have no backlog.
     release_backlog: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -78,6 +81,7 @@ impl Call {
         let shared = Arc::new(Shared {
             connection: Arc::clone(connection),
             is_direct: AtomicBool::new(true),
+            request: Mutex::default(),
             sending: Mutex::default(),
             release_backlog: OnceLock::new(),
             registration: OnceLock::new(),
@@ -170,7 +174,7 @@ impl Call {
     }
 
     /// Queues `bytes`, which the client receives unchanged after what the body has yielded so far.
-    /// They take over the memory that the last [`Call::read`] reserved, if any.
+    /// They take over the memory of [`Call::hold_for_next_message`], if any.
     ///
     /// Only one message can be queued, so the body must return from its poll before the next call.
     pub(crate) fn send(&self, bytes: Pieces, reload: Option<Reload>) {
@@ -178,9 +182,10 @@ impl Call {
         self.register();
     }
 
-    /// Holds `memory` until the next [`Call::send`] takes it over.
+    /// Holds `memory` until the next message takes it over. Nothing can evict it meanwhile, so the
+    /// caller must pass on that message without waiting.
     pub(crate) fn hold_for_next_message(&self, memory: Reservation) {
-        self.sending().prepare(memory, None);
+        self.sending().prepare(memory);
     }
 
     /// Sets the function that drops the call's backlog when its client is behind and memory is

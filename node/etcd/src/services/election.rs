@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::Stream;
 use tonic::{Code, Request, Response, Status};
 
-use super::queue::{Caller, Queue, QueueService, Ticket, Waiter, revision_of};
+use super::queue::{Caller, Queue, QueueService, Ticket, Waiter, first_key, revision_of};
+use crate::call::Reserved;
 use crate::pb::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::pb::v3electionpb::election_server::Election;
 use crate::pb::v3electionpb::{
@@ -38,7 +39,7 @@ impl Election for QueueService {
     ) -> Result<Response<CampaignResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
         let waiter = Waiter {
-            queue: Queue::named(&request.name),
+            queue: caller.queue(&request.name)?,
             lease: request.lease,
             value: Some(request.value),
             lost: NOT_LEADER,
@@ -73,9 +74,11 @@ impl Election for QueueService {
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
         let (caller, request) = Caller::of(self, request);
-        let mut head = caller.range(Queue::named(&request.name).head()).await?;
-        let kv = head.kvs.pop().ok_or_else(|| Status::unknown(NO_LEADER))?;
-        Ok(Response::new(LeaderResponse {
+        let queue = caller.queue(&request.name)?;
+        let mut head = caller.range(queue.head()).await?;
+        let kv = head.get_mut().kvs.pop();
+        let kv = kv.ok_or_else(|| Status::unknown(NO_LEADER))?;
+        Ok(head.map(|head| LeaderResponse {
             header: head.header,
             kv: Some(kv),
         }))
@@ -83,12 +86,15 @@ impl Election for QueueService {
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
         let (caller, request) = Caller::of(self, request);
-        let queue = Queue::named(&request.name);
-        let first = caller.range(queue.head()).await?;
+        let queue = caller.queue(&request.name)?;
+        let mut first = caller.range(queue.head()).await?;
+        // A response with memory has its first message encoded at once, which needs a leader.
+        let has_leader = !first.get_ref().kvs.is_empty();
+        let memory = Reserved::take(first.extensions_mut()).filter(|_| has_leader);
         let observer = Observer {
             caller,
             queue,
-            seen: revision_of(first.header),
+            seen: revision_of(first.get_ref().header),
             first: Some(first),
             leader: None,
             sent: None,
@@ -97,7 +103,8 @@ impl Election for QueueService {
             let leader = observer.next().await?;
             Ok(Some((leader, observer)))
         });
-        Ok(Response::new(Box::pin(leaders)))
+        let leaders: Leaders = Box::pin(leaders);
+        Ok(Reserved::attach(Response::new(leaders), memory))
     }
 
     async fn resign(
@@ -117,7 +124,7 @@ struct Observer {
     /// The last revision read.
     seen: i64,
     /// The head when the call began, until it is handled.
-    first: Option<RangeResponse>,
+    first: Option<Response<RangeResponse>>,
     /// The leader's key at `seen`. Later candidates queue behind it, so only its own change matters.
     leader: Option<Bytes>,
     /// The create and mod revisions of the last leader sent.
@@ -131,12 +138,17 @@ impl Observer {
                 Some(first) => first,
                 None => self.next_head().await?,
             };
-            self.leader = head.kvs.first().map(|kv| kv.key.clone());
+            let memory = Reserved::take(head.extensions_mut());
+            let mut head = head.into_inner();
+            self.leader = first_key(&head);
             let Some(kv) = head.kvs.pop() else { continue };
             let version = (kv.create_revision, kv.mod_revision);
             if self.sent.replace(version) != Some(version) {
                 let mut header = head.header.unwrap_or_default();
                 header.revision = self.seen;
+                if let Some(memory) = memory {
+                    self.caller.hold_for_next_message(memory);
+                }
                 return Ok(LeaderResponse {
                     header: Some(header),
                     kv: Some(kv),
@@ -145,7 +157,10 @@ impl Observer {
         }
     }
 
-    async fn next_head(&mut self) -> Result<RangeResponse, Status> {
+    async fn next_head(&mut self) -> Result<Response<RangeResponse>, Status> {
+        // The encoder polls once more before it passes on a message, and then not until the client has
+        // read that. A wait that began in this poll would leave its turn or its events unclaimed.
+        tokio::task::yield_now().await;
         loop {
             let (key, end) = match &self.leader {
                 Some(leader) => (leader, &Bytes::new()),

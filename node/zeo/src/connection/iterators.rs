@@ -3,17 +3,20 @@
 //! Damage raises an error. An export passes an extra argument, and then gets an item whose extra
 //! last field says what is wrong. It also asks for an iterator of batches, which returns
 //! transactions and their records in one sequence, as many at a time as the output has room for.
+//!
+//! An export asks for many batches at once, and cannot know their sizes. So the first call of such a
+//! *round* says how many bytes it may have, and once those are sent, the other calls get empty batches.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use standby_interface::Limit;
 use standby_zeo_protocol::{Oid, Tid, Value, extension};
-use standby_zeo_store::{Part, Record, Scan, Scanned, StoreError, Transaction};
+use standby_zeo_store::{Part, Reader, Record, Scan, Scanned, StoreError, Transaction};
 
 use super::arguments::Arguments;
 use super::{Connection, NONE, Outcome, Reply};
-use crate::errors::{key_error, storage_error, value_error};
+use crate::errors::{Failure, key_error, storage_error, value_error};
 use crate::limits::{
     ITERATOR_BYTES, ITERATOR_READ_AHEAD_BYTES, ITERATORS_MAX, MESSAGE_OVERHEAD_BYTES,
     UNRESERVED_BYTES,
@@ -39,6 +42,8 @@ struct Cursor {
     ahead: VecDeque<Item>,
     /// The reservation for `ahead`.
     memory: Share,
+    /// The bytes that are left of the current round of batches.
+    round_bytes: usize,
 }
 
 enum Item {
@@ -152,8 +157,20 @@ impl Connection {
     pub(super) async fn next_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
         let id = iterator_id(args)?;
         let cursor = self.iterators.records.remove(&id);
-        let mut cursor = self.fill(cursor.ok_or_else(|| key_error(id))?).await?;
+        let mut cursor = cursor.ok_or_else(|| key_error(id))?;
         let is_batch = cursor.kind == Kind::Batches;
+        if is_batch {
+            let given = args
+                .value(1)
+                .as_int()
+                .and_then(|bytes| bytes.try_into().ok());
+            cursor.round_bytes = given.unwrap_or(cursor.round_bytes);
+            if cursor.round_bytes == 0 && cursor.ahead.is_empty() {
+                self.iterators.records.insert(id, cursor);
+                return Ok(Some(Value::List(Vec::new())));
+            }
+        }
+        let mut cursor = self.fill(cursor).await?;
         let reply = match cursor.pop() {
             None => return Ok(NONE),
             Some(Item::Large(oid, tid, size)) => {
@@ -161,7 +178,8 @@ impl Connection {
                 self.link.reply_with_record(args.id(), size, move |meter| {
                     meter.add_record(&reader, oid, tid)?;
                     let packed = || storage_error(format!("{tid} was packed during the iteration"));
-                    let item = record_item(reader.record(oid, tid)?.ok_or_else(packed)?);
+                    let record = reader.record(oid, tid)?.ok_or_else(packed)?;
+                    let item = record_item(record, &reader)?;
                     Ok(if is_batch {
                         Value::List(vec![item])
                     } else {
@@ -182,10 +200,20 @@ impl Connection {
         if !cursor.ahead.is_empty() || cursor.unread.is_none() {
             return Ok(cursor);
         }
-        let turn = self.link.turn().await?;
+        let read = {
+            let turn = self.link.turn().await?;
+            let wanted_bytes = self.read_ahead_bytes(&mut cursor);
+            let reader = self.shared.reader.clone();
+            turn.spawn_blocking(move || cursor.read(wanted_bytes, &reader))
+        };
+        read.await
+            .map_err(|panic| Failure::Closed(panic.to_string()))?
+    }
+
+    /// Reserves memory for the next items of `cursor`. The smallest amount yields a single item.
+    fn read_ahead_bytes(&mut self, cursor: &mut Cursor) -> usize {
         let pool = &self.shared.memory.cursors;
-        // The smallest amount yields a single item.
-        let wanted_bytes = match cursor.kind {
+        match cursor.kind {
             Kind::Batches => self.link.output.room(),
             // Many iterators are used for one transaction only, and are then abandoned.
             // Those that read ahead keep that memory, so a connection may have only two.
@@ -194,12 +222,7 @@ impl Connection {
                 ITERATOR_READ_AHEAD_BYTES
             }
             _ => 1,
-        };
-        let read = self.shared.read(move |_| {
-            let _turn = turn;
-            cursor.read(wanted_bytes)
-        });
-        read.await
+        }
     }
 }
 
@@ -210,6 +233,7 @@ impl Cursor {
             unread: Some(scan),
             ahead: VecDeque::new(),
             memory: Share::default(),
+            round_bytes: usize::MAX,
         }
     }
 
@@ -236,7 +260,7 @@ impl Cursor {
     }
 
     /// Reads items until they take `wanted` bytes.
-    fn read(mut self, wanted: usize) -> Outcome<Self> {
+    fn read(mut self, wanted: usize, reader: &Reader) -> Outcome<Self> {
         let mut bytes = 0;
         while bytes < wanted {
             let room = match self.kind {
@@ -255,15 +279,15 @@ impl Cursor {
                 }
                 Some(Ok(Scanned::Record(mut record))) => {
                     let size = record.data.as_ref().map_or(0, Bytes::len);
+                    bytes += size;
                     if size > room {
                         self.ahead
                             .push_back(Item::Large(record.oid, record.tid, size));
                         break;
                     }
-                    bytes += size;
                     // A copy does not keep the read buffer alive.
                     record.data = record.data.as_deref().map(Bytes::copy_from_slice);
-                    Item::Record(record_item(record))
+                    Item::Record(record_item(record, reader)?)
                 }
                 Some(Err(
                     error @ StoreError::Unreadable {
@@ -288,6 +312,7 @@ impl Cursor {
             bytes += 2 * MESSAGE_OVERHEAD_BYTES;
             self.ahead.push_back(item);
         }
+        self.round_bytes = self.round_bytes.saturating_sub(bytes);
         self.unread.iter_mut().for_each(Scan::release_buffer);
         Ok(self)
     }
@@ -311,7 +336,7 @@ fn transaction_item(transaction: Transaction, raw_extension: bool) -> Value {
     Value::Tuple(item)
 }
 
-fn record_item(record: Record) -> Value {
+fn record_item(record: Record, reader: &Reader) -> Result<Value, StoreError> {
     let Record {
         oid,
         tid,
@@ -319,7 +344,13 @@ fn record_item(record: Record) -> Value {
         data_txn,
         ..
     } = record;
-    Value::Tuple(vec![oid.into(), tid.into(), data.into(), data_txn.into()])
+    // `FileStorage` refuses to restore a record that names a transaction which a pack has removed.
+    let data_txn = match data_txn {
+        Some(source) if reader.keeps(oid, source)? => Some(source),
+        _ => None,
+    };
+    let fields = vec![oid.into(), tid.into(), data.into(), data_txn.into()];
+    Ok(Value::Tuple(fields))
 }
 
 fn iterator_id(args: Arguments<'_>) -> Outcome<i64> {
