@@ -91,7 +91,7 @@ spec:
                         type: string
                     type: object
                   onCreate:
-                    description: 'What a new cluster without spec.bootstrap does if the store has backups under its namespace and name. RestoreIfPresent: it restores the latest state, and starts empty only if there are none. Empty: it ignores them, and warns. Retained PVCs win over both. Defaults to RestoreIfPresent.'
+                    description: 'What a new cluster without retained PVCs does if the store has backups under its namespace and name. RestoreIfPresent: it restores the latest state, or asks if that is ambiguous. Empty: it ignores them, and warns. Defaults to RestoreIfPresent.'
                     enum:
                     - Empty
                     - RestoreIfPresent
@@ -2084,7 +2084,7 @@ spec:
               rule: self.interface == 'Zeo' || !has(self.replicaGroups) || self.replicaGroups.all(g, !has(g.recovery))
             - fieldPath: .bootstrap
               message: 'bootstrap is immutable: create a new cluster'
-              rule: has(self.bootstrap) == has(oldSelf.bootstrap) && (!has(self.bootstrap) || self.bootstrap == oldSelf.bootstrap)
+              rule: '!has(self.bootstrap) || (has(oldSelf.bootstrap) && self.bootstrap == oldSelf.bootstrap)'
             - fieldPath: .replicaGroups
               message: 'at most 9 nodes may take over: instances plus the instances of all Candidate groups'
               rule: '!has(self.replicaGroups) || self.instances + self.replicaGroups.map(g, g.promotion == ''Candidate'' ? g.instances : 0).sum() <= 9'
@@ -2601,7 +2601,7 @@ spec:
                   description: An action available to the administrator.
                   properties:
                     action:
-                      description: One of restart, wait, promote, unfence, makeRoom, add, refill, restore, acceptDataLoss or acceptRecovery.
+                      description: One of restart, wait, promote, unfence, makeRoom, add, refill, restore, start, acceptDataLoss or acceptRecovery.
                       maxLength: 64
                       type: string
                     command:
@@ -3104,6 +3104,9 @@ spec:
         title: StandbyCluster
         type: object
         x-kubernetes-validations:
+        - fieldPath: .spec.bootstrap
+          message: bootstrap can be removed only once the cluster has started, and with follow after its cutover
+          rule: '!has(oldSelf.spec.bootstrap) || has(self.spec.bootstrap) || (has(oldSelf.status) && (has(oldSelf.status.mirror) ? oldSelf.status.mirror.phase == ''Finished'' : has(oldSelf.status.epoch) && !(has(oldSelf.spec.bootstrap.etcd) && oldSelf.spec.bootstrap.etcd.follow)))'
         - messageExpression: '''metadata.name must have at most 40 characters, was "'' + self.metadata.name + ''": pod and Service names are derived from it'''
           rule: self.metadata.name.size() <= 40
         - messageExpression: '''metadata.name must start with a letter and contain only a-z, 0-9 and -, was "'' + self.metadata.name + ''": Services are named after it'''

@@ -247,6 +247,9 @@ fn hibernated_cluster_runs_no_archiver_and_still_lists_its_backups() {
     world.observation.cluster.hibernated = true;
     world.observation.nodes.clear();
     world.pass();
+    world.assert_condition("BackedUp", "False Suspending");
+    world.pass();
+    world.pass();
     assert!(!world.has_pod(Task::Archive));
     world.assert_condition("BackedUp", "Unknown Suspended");
     assert_eq!(world.status.backup.unwrap().bases.len(), 1);

@@ -81,7 +81,7 @@ fn the_record_of_a_started_cluster_has_its_released_form() {
 fn volumes_of_another_request_are_replaced_only_once_its_source_was_read() {
     for hash in [None, Some(RELEASED_HASH)] {
         let mut world = over_volumes(restore_to(8), hash, None);
-        assert!(!world.arguments(Task::SourceSurvey).contains("--revision"));
+        assert!(world.arguments(Task::SourceSurvey).contains("--revision=8"));
         world.exit(Task::SourceSurvey, 1, &json!({"reason": "AccessDenied"}));
         world.pass();
         world.assert_condition("Stalled", "True StartBlocked");
