@@ -292,7 +292,7 @@ spec:
                 - store
                 type: object
               bootstrap:
-                description: Starts the cluster from a backup, a snapshot or a running etcd instead of empty. Immutable.
+                description: Starts the cluster from a backup, a snapshot or a running etcd instead of empty. It can only be removed.
                 properties:
                   etcd:
                     description: Copies a running etcd, kine or StandbyCluster.

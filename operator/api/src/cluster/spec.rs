@@ -229,7 +229,7 @@ pub struct StandbyClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Box<Backup>>,
 
-    /// Starts the cluster from a backup, a snapshot or a running etcd instead of empty. Immutable.
+    /// Starts the cluster from a backup, a snapshot or a running etcd instead of empty. It can only be removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Box<Bootstrap>>,
 
