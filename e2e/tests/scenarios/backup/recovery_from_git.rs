@@ -15,7 +15,7 @@ use crate::support::backups::{self, Store};
 const PRUNE: &str = "kubectl delete sbc db";
 const LOSE: &str = "kubectl delete sbc db && kubectl delete pvc -l standby.dev/cluster=db";
 /// A backup tool restores the annotations of a PVC onto one with another UID.
-const PRUNE_AND_COPY: &str = r#"kubectl delete sbc db && kubectl get pvc -o json |
+const PRUNE_AND_COPY: &str = r#"kubectl delete sbc db && kubectl get pvc db-1 db-2 db-3 -o json |
     sed 's/pvcUid\\":\\"/&other-/' | kubectl replace -f -"#;
 
 struct Story<'a> {
