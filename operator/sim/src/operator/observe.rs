@@ -97,6 +97,7 @@ impl<W: Workload> World<W> {
                     .ip
                     .map(|ip| Ipv4Addr::from_bits(POD_NETWORK + ip).to_string()),
                 secondary_ip: None,
+                is_left_over: false,
                 host: pod.host.map(|host| format!("h{host}")),
                 zone: pod.host.map(zone),
                 finished: pod.finished,

@@ -107,7 +107,7 @@ impl Term {
             effects: Effects::default(),
         };
         if info.new_history {
-            let commit = term.coordinator.begin_history(now.unix);
+            let commit = term.coordinator.begin_history(info.history.0 > 0, now.unix);
             term.first = commit.tid;
             term.submit(
                 Command::Commit(commit),
