@@ -18,7 +18,7 @@ const LOSE: &str = "kubectl delete sbc db && kubectl delete pvc -l standby.dev/c
 const PRUNE_AND_COPY: &str = r#"kubectl delete sbc db && kubectl get pvc db-1 db-2 db-3 -o json |
     sed 's/pvcUid\\":\\"/&other-/' | kubectl replace -f -"#;
 
-struct Story<'a> {
+struct Owner<'a> {
     env: &'a TestEnv,
     db: Database<'a>,
     records: Records,
@@ -27,33 +27,33 @@ struct Story<'a> {
 pub async fn run(env: &TestEnv) -> Result<()> {
     let store = Store::start(env).await?;
     let plain = store.sample();
-    let mut story = Story {
+    let mut owner = Owner {
         env,
         db: env.database_with(&plain).await?,
         records: Records::new(100),
     };
-    story.write().await?;
-    story.come_back(LOSE, &plain).await?;
+    owner.write().await?;
+    owner.come_back(LOSE, &plain).await?;
 
-    let taken_back = story.take_back(&plain).await?;
-    story.come_back(PRUNE, &taken_back).await?;
-    story.come_back(LOSE, &taken_back).await?;
-    story.db = env.database_with(&plain).await?;
-    story.come_back(LOSE, &plain).await?;
+    let taken_back = owner.take_back(&plain).await?;
+    owner.come_back(PRUNE, &taken_back).await?;
+    owner.come_back(LOSE, &taken_back).await?;
+    owner.db = env.database_with(&plain).await?;
+    owner.come_back(LOSE, &plain).await?;
 
-    let before = position(&story.db.target().await?).await?;
-    story.come_back(PRUNE_AND_COPY, &plain).await?;
-    let after = position(&story.db.target().await?).await?;
+    let before = position(&owner.db.target().await?).await?;
+    owner.come_back(PRUNE_AND_COPY, &plain).await?;
+    let after = position(&owner.db.target().await?).await?;
     let has_jumped = env.interface == Interface::Zeo || after > before + 1_000_000;
-    let losses = story.db.status().await?.data_loss;
+    let losses = owner.db.status().await?.data_loss;
     ensure(has_jumped && losses.len() == 1, || {
         format!("copied volumes went from {before} to {after}, with {losses:?}")
     })?;
 
-    story.keep_only_a_replica(&plain).await
+    owner.keep_only_a_replica(&plain).await
 }
 
-impl Story<'_> {
+impl Owner<'_> {
     async fn shell(&self, command: &str) -> Result<()> {
         let api = &self.env.cluster.api;
         api.shell(&self.env.namespace, command).await.map(drop)
