@@ -6,6 +6,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use serde_json::Value;
 use standby_api::StandbyView;
+use standby_api::reasons::Phase;
 use standby_core::Epoch;
 use standby_operator_core::reconciler::{feed_targets, read_targets};
 
@@ -164,7 +165,8 @@ impl World {
                 .filter_map(|option| option.command.clone())
                 .collect();
             let offers_volumes = self.offers.iter().any(|offer| offer.contains("volumes@"));
-            if self.store.is_unreachable {
+            // A cluster without backups or a source to read does not notice the outage.
+            if self.store.is_unreachable && sim.phase() != Phase::RecoveryBlocked {
                 let has_volumes = !before.volumes.is_empty();
                 assert!(
                     has_chosen || offers_volumes == has_volumes,

@@ -265,7 +265,8 @@ impl Sim {
                 }
             }
             Action::DiscardView(view) => {
-                assert_eq!(self.recorded().as_ref(), Some(view));
+                // The operator remembers the view for a moment, and so may plan this again.
+                assert!(self.recorded().is_none_or(|recorded| recorded == *view));
                 self.view = None;
             }
             Action::RecordPvcOrigin { node, record } => {
