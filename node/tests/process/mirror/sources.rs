@@ -28,12 +28,8 @@ async fn import_copies_a_running_etcd_and_restore_clones_the_copy() -> Result<()
     let mut import = Command::new(binary());
     import.args(["import", &etcd.urls[0], "--data-dir=data", "--name=node-0"]);
     let output = import.current_dir(&dir).output().await?;
-    assert!(
-        output
-            .stdout
-            .ends_with(format!("{}\n", etcd.urls[0]).as_bytes()),
-        "{output:?}"
-    );
+    let end = format!("{}; the time of its last write is unknown\n", etcd.urls[0]);
+    assert!(output.stdout.ends_with(end.as_bytes()), "{output:?}");
     let copy = start_on(dir.path(), 2, &[]).await?;
     let urls = format!(
         "--etcd-endpoints={},{}",
