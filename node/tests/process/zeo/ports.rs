@@ -115,6 +115,9 @@ async fn former_primary_closes_connections_before_the_greeting_and_then_refuses_
 
     cluster.step_down(1).await.expect("step down");
     take_over(&mut cluster, 0, 1).await;
+    // The ZEO server learns of its role after the node has reported it, and only then opens the port.
+    let opened = Polling::new(TIMEOUT, 50).until("the port", async || !refuses_tcp(&address).await);
+    opened.await.expect("the port opens again");
     create_all(&mut client::<Zeo>(&cluster, 0).await, 2..3).await;
 }
 
