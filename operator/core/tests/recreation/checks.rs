@@ -28,6 +28,8 @@ struct Before {
     volumes: BTreeMap<String, Vec<Write>>,
     /// The writes that the new cluster can find.
     writes: BTreeSet<WriteId>,
+    /// The writes of the archives when the store has returned, which a choice after that declines too.
+    uploaded: BTreeSet<WriteId>,
     /// The highest epoch on the volumes, and in the archives if the store can be read.
     epoch: Epoch,
     /// `spec.bootstrap` names a time that no archived cluster was taken back to, and no volume is left.
@@ -46,9 +48,9 @@ impl World {
             kubernetes.sim.advance(APPLY_INTERVAL_MS);
         }
         self.archive(1 - at);
-        let before = self.survey(at);
+        let mut before = self.survey(at);
         self.submit(at, view);
-        let Some(has_chosen) = self.await_start(at, &before) else {
+        let Some(has_chosen) = self.await_start(at, &mut before) else {
             return self.delete(at);
         };
         self.check_data(at, &before, has_chosen);
@@ -108,6 +110,7 @@ impl World {
                 .collect(),
             writes: logs.flat_map(|log| ids(log)).collect(),
             epoch: (epochs.chain(histories.map(|(history, _)| history)).max()).unwrap_or_default(),
+            uploaded: BTreeSet::new(),
             is_taking_back,
             is_unambiguous: self.is_unambiguous(at, is_taking_back),
         }
@@ -138,7 +141,7 @@ impl World {
     }
 
     /// Runs until the first write. Returns whether the user has chosen, or `None` if the user gives up.
-    fn await_start(&mut self, at: usize, before: &Before) -> Option<bool> {
+    fn await_start(&mut self, at: usize, before: &mut Before) -> Option<bool> {
         let (mut has_chosen, mut offered_for) = (false, 0);
         for _ in 0..START_STEPS {
             if self.rng.random_bool(0.05) {
@@ -179,6 +182,8 @@ impl World {
                     self.events.push("the store returns".into());
                     self.store.is_unreachable = false;
                     self.archive(1 - at);
+                    let archives = self.store.archives.iter();
+                    before.uploaded = archives.flat_map(|archive| ids(&archive.log)).collect();
                     continue;
                 }
             } else {
@@ -244,6 +249,7 @@ impl World {
         );
         if has_chosen || before.is_taking_back {
             self.waived.extend(lacking);
+            self.waived.extend(&before.uploaded - &served);
             if is_adopted {
                 self.demoted.remove(id);
             }
