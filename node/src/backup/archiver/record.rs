@@ -36,9 +36,16 @@ impl Archiver {
 
     /// `record` with what this archiver was started with.
     pub(super) fn amend(&self, record: Cluster) -> Cluster {
+        let mut origin = self.options.origin.clone();
+        if let (Some(origin), Some(stored)) = (&mut origin, &record.origin) {
+            // An old copy of the volumes does not know which archives the cluster has replaced since.
+            for (id, end) in &stored.replaces {
+                origin.replaces.entry(id.clone()).or_insert(*end);
+            }
+        }
         Cluster {
             interval_ms: Some(self.options.interval),
-            origin: self.options.origin.clone().or(record.origin),
+            origin: origin.or(record.origin),
             ..record
         }
     }

@@ -7,7 +7,7 @@ use standby_control::archive::{
     ARCHIVE_CONFLICT, ARCHIVE_IN_USE, ARCHIVE_NOT_FOUND, RESTORED, STORE_UNREACHABLE, SURVEYED,
     TARGET_OUT_OF_RANGE,
 };
-use standby_core::lineage::{ArchiveSummary, Survey, Writer};
+use standby_core::lineage::{ArchiveSummary, End, Survey, Writer};
 use standby_node::replication::unix_ms;
 
 use super::bucket::{Bucket, archived, eventually, start_on, stop};
@@ -126,7 +126,9 @@ async fn the_origin_is_stored_by_the_cluster_even_without_a_source_but_not_by_a_
     create_all(&mut writer, 0..3).await;
     archiver.catch_up(&cluster).await.expect("archived");
     drop(archiver);
-    for flags in [&[r#"--origin={"bootstraps":["own"]}"#][..], &[]] {
+    let replaces = serde_json::json!({"declined": End::default()});
+    let own = format!(r#"--origin={{"bootstraps":["own"],"replaces":{replaces}}}"#);
+    for flags in [&[own.as_str()][..], &[]] {
         let mut archiver = bucket.archiver(&cluster, flags).await;
         archiver
             .wait("a catalog", |report| report.listed)
@@ -160,6 +162,8 @@ async fn the_origin_is_stored_by_the_cluster_even_without_a_source_but_not_by_a_
         .await
         .expect("reported");
     assert!(stored().await.is_demoted);
+    let record = fs::read(bucket.scratch("bucket/loopback/cluster")).expect("read");
+    assert!(String::from_utf8_lossy(&record).contains("declined"));
 }
 
 async fn a_restore_leaves_the_volume_empty_while_the_archive_is_written<W: Workload>() {

@@ -237,7 +237,11 @@ impl Store {
             return false;
         }
         if let Some(origin) = command.flag("origin") {
-            archive.origin = Some(serde_json::from_str(origin).expect("an origin"));
+            let mut origin: Origin = serde_json::from_str(origin).expect("an origin");
+            for (id, end) in archive.origin.take().unwrap_or_default().replaces {
+                origin.replaces.entry(id).or_insert(end);
+            }
+            archive.origin = Some(origin);
         }
         (archive.bootstraps).insert(json!(sim.resource.spec.bootstrap).to_string());
         sim.backups.report = Some(ArchiveReport {
