@@ -40,7 +40,9 @@ fn new_actor(existing: &[(&str, Value)]) -> (Actor, Round, Store) {
         }),
         ..NodeFacts::default()
     };
-    let facts = cluster_facts(&actor.cluster(), &resource);
+    let mut facts = cluster_facts(&actor.cluster(), &resource);
+    // A cluster that has yet to start publishes no address.
+    facts.start.is_new = false;
     let nodes = [("db-1".to_owned(), node)].into();
     let observation = actor.reconciler.observation(facts, nodes, moment.wall);
     let plan = plan(&observation, &mut Tracker::default(), moment.now);
