@@ -19,7 +19,8 @@ use prometheus::Registry;
 use standby_core::replica::Input;
 use standby_core::{Epoch, View};
 use standby_interface::{
-    Bypasses, Departures, Interface, ListenAddress, OutcomeOf, Port, Role, RoleInfo, ServeParts,
+    Bypasses, Departures, Interface, ListenAddress, Lockdown, OutcomeOf, Port, Role, RoleInfo,
+    ServeParts,
 };
 use standby_store::volume::FeedSettings;
 use tokio::net::TcpListener;
@@ -135,6 +136,7 @@ async fn serve<I: Interface>(
     crate::metrics::start(&registry, &engine.shared, &role)?;
     let departures = Departures::default();
     let bypasses = Bypasses::default();
+    let lockdown = Lockdown::default();
     let service_delay = Duration::from_millis(config.service_delay_ms);
     let redirect = bypasses.clone().run(service_delay);
     tasks.spawn(shutdown.clone().run_until_cancelled_owned(redirect));
@@ -162,7 +164,7 @@ async fn serve<I: Interface>(
     if let Some(control) = ports.control {
         engine.replicate(config, ports.peer, tls.clone(), &tasks, &shutdown);
         let control = move_to_runtime(control, control_runtime)?;
-        let session = engine.session(bypasses.clone());
+        let session = engine.session(bypasses.clone(), lockdown.clone());
         let server = crate::control::serve(session, control, tls.clone(), shutdown.clone());
         tasks.spawn_on(
             watch.clone().port("--control-listen", server),
@@ -186,6 +188,7 @@ async fn serve<I: Interface>(
         standalone: config.standalone,
         departures: departures.clone(),
         bypasses,
+        lockdown,
         service_delay,
         shutdown: shutdown.clone(),
     });
@@ -374,7 +377,7 @@ impl<I: Interface> Engine<I> {
         }
     }
 
-    fn session(&self, bypasses: Bypasses) -> Arc<Session> {
+    fn session(&self, bypasses: Bypasses, lockdown: Lockdown) -> Arc<Session> {
         let interface = Arc::clone(&self.interface);
         let role = self.handles.role.clone();
         Arc::new(Session {
@@ -388,6 +391,7 @@ impl<I: Interface> Engine<I> {
             changed: self.handles.changed.clone(),
             mirror: MirrorTarget::new(&self.interface, Handle::current()),
             bypasses,
+            lockdown,
             quiesce: Arc::new(move |epoch| {
                 Box::pin(quiesce(
                     Arc::clone(&interface),

@@ -163,7 +163,7 @@ annotations:
 # Restrict access to storage pods, unless the cluster disables its NetworkPolicy.
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # Create the accounts with which backup pods use a cloud's workload identity.
 - apiGroups: [""]
   resources: [serviceaccounts]

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use standby_core::credentials::{Credential, Credentials};
 use standby_core::{ClusterId, Epoch, Latency, Loss, Micros, NodeId, View};
 
 use crate::v1;
@@ -32,6 +33,35 @@ impl TryFrom<v1::NodeId> for NodeId {
             return Err(ConvertError("node.volume"));
         }
         Ok(Self::new(node.name, node.volume))
+    }
+}
+
+impl From<&Credentials> for v1::Credentials {
+    fn from(record: &Credentials) -> Self {
+        let valid = record.valid.iter().map(|(user, valid)| v1::Credential {
+            user: user.clone(),
+            serial: valid.serial,
+            nonce: valid.nonce,
+        });
+        Self {
+            author: record.author.clone(),
+            issued: record.issued,
+            valid: valid.collect(),
+        }
+    }
+}
+
+impl From<v1::Credentials> for Credentials {
+    fn from(record: v1::Credentials) -> Self {
+        let valid = record.valid.into_iter().map(|valid| {
+            let (serial, nonce) = (valid.serial, valid.nonce);
+            (valid.user, Credential { serial, nonce })
+        });
+        Self {
+            author: record.author,
+            issued: record.issued,
+            valid: valid.collect(),
+        }
     }
 }
 

@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backoff;
+pub mod credentials;
 pub mod detect;
 pub mod entry;
 pub mod feed;

@@ -3,6 +3,7 @@
 
 mod access;
 mod change;
+mod credentials;
 mod declared;
 mod jwt;
 mod options;
@@ -12,6 +13,7 @@ mod store;
 mod tokens;
 
 pub(crate) use access::{Access, Permission};
+pub(crate) use credentials::ROLE_PREFIX as CREDENTIAL_ROLE_PREFIX;
 pub use options::AuthOptions;
 pub(crate) use password::{Passwords, read_password_file};
 pub(crate) use store::{AuthStore, ENABLED_KEY, KEY_PREFIX, Published, ROOT, TOKEN_KEY};

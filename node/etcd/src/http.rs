@@ -8,6 +8,7 @@ use http_body_util::Full;
 use prometheus::{Encoder as _, IntCounter, Registry, TextEncoder};
 use tonic::body::Body;
 
+use crate::error::EtcdError;
 use crate::health::{Check, HealthSource};
 
 /// The etcd version reported to clients, which parse it.
@@ -217,6 +218,10 @@ fn version() -> Response<Body> {
         r#"{{"etcdserver":"{ETCD_VERSION}","etcdcluster":"{ETCD_CLUSTER_VERSION}","storage":"{ETCD_CLUSTER_VERSION}"}}"#
     );
     build_response(StatusCode::OK, "application/json", text)
+}
+
+pub(crate) fn forbidden(error: &EtcdError) -> Response<Body> {
+    plain(StatusCode::FORBIDDEN, format!("{error}\n"))
 }
 
 pub(crate) fn not_found() -> Response<Body> {

@@ -170,6 +170,7 @@ impl Interface for Etcd {
             proxy: self.proxy.clone(),
             departures: parts.departures,
             bypasses: parts.bypasses,
+            lockdown: parts.lockdown,
             max_concurrent_streams: listen.max_concurrent_streams,
             without_gateway: listen.enable_grpc_gateway == Some(false),
         };

@@ -15,12 +15,14 @@ use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ClientHello;
 use standby_core::NodeId;
+use standby_core::credentials::Credential;
 use standby_store::engine::{Engine, FjallOptions};
 use standby_store::scrub::Scrubbable;
 use tokio_util::sync::CancellationToken;
 
 use crate::bypasses::Bypasses;
 use crate::departures::Departures;
+use crate::lockdown::Lockdown;
 use crate::machine::{MachineError, StateMachine};
 use crate::port::{ListenAddress, Port, Stream};
 use crate::site_secrets::SiteSecrets;
@@ -205,6 +207,8 @@ pub struct ServeParts<O> {
     pub departures: Departures,
     /// The clients that should reconnect because they bypass a relay.
     pub bypasses: Bypasses,
+    /// Whether clients may connect at all.
+    pub lockdown: Lockdown,
     /// How much longer than usual a change to a Service may take to reach the clients' hosts.
     pub service_delay: Duration,
     /// Canceled when the server must close its connections and return.
@@ -221,8 +225,8 @@ pub struct ClientIdentity {
     pub common_name: Option<String>,
     /// Whether the client is another node of the cluster.
     pub is_node: bool,
-    /// Whether the certificate is a declared user's, and so must never have full access.
-    pub is_declared: bool,
+    /// Set if the certificate is a declared user's, and so must never have full access.
+    pub credential: Option<Credential>,
 }
 
 /// What a ZEO server reports to the operator.

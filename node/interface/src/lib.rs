@@ -8,6 +8,7 @@ mod connections;
 mod departures;
 mod interface;
 pub mod limits;
+mod lockdown;
 mod machine;
 mod memory;
 mod port;
@@ -28,6 +29,7 @@ pub use interface::{
     ClientIdentity, Connecting, DamageHandler, Host, Interface, InterfaceOptions, InterfaceShared,
     KvHash, OutcomeOf, ServeError, ServeParts, StateDir, TlsSource, ZeoStatus, warn_if_exposed,
 };
+pub use lockdown::Lockdown;
 pub use machine::{Jump, MachineError, Rebase, SnapshotChunk, SnapshotSource, StateMachine};
 pub use memory::{
     SocketMemory, cgroup_memory_limit, observe_memory, report_memory, resident_bytes,
@@ -43,5 +45,5 @@ pub use replication::{
 };
 pub use site_secrets::SiteSecrets;
 pub use standby_slots::{LogLimit, Slot, Slots, accept, probe_port, rate_limited};
-pub use users::{DeclaredUsers, User, UserList, UsersStatus};
+pub use users::{DeclaredUsers, PushedCredentials, User, UserList, UsersStatus};
 pub use writer::{OrderedReplication, ReserveUse, Writer};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use standby_core::Epoch;
+use standby_core::credentials::Credentials;
 use tokio::sync::watch;
 
 /// A user, and the key prefixes that it may use.
@@ -31,6 +32,17 @@ pub struct UserList {
     pub users: Vec<User>,
     /// Whether clients may have certificates of another CA.
     pub has_other_clients: bool,
+    /// The list only takes away what it lacks, because the cluster is paused or its spec is invalid.
+    pub only_narrows: bool,
+}
+
+/// The valid credentials, as far as the operator has pushed them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PushedCredentials {
+    /// The epoch of the view that last came with them.
+    pub epoch: Option<Epoch>,
+    /// The credentials.
+    pub record: Credentials,
 }
 
 /// Whether the list is in effect.
@@ -40,12 +52,15 @@ pub struct UsersStatus {
     pub applied: u64,
     /// Why this primary cannot apply the list.
     pub failure: Option<String>,
+    /// The store's copy of the pushed credentials, if it knows more than they do.
+    pub later_credentials: Option<Credentials>,
 }
 
-/// The current list and its status. Clones share them.
+/// The current list, the credentials and their status. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub struct DeclaredUsers {
     list: watch::Sender<Option<Arc<UserList>>>,
+    credentials: watch::Sender<Option<PushedCredentials>>,
     status: Arc<Mutex<UsersStatus>>,
 }
 
@@ -59,6 +74,21 @@ impl DeclaredUsers {
     #[must_use]
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<UserList>>> {
         self.list.subscribe()
+    }
+
+    /// Takes in pushed credentials. No connection is woken unless they have changed.
+    pub fn set_credentials(&self, pushed: PushedCredentials) {
+        self.credentials.send_if_modified(|known| {
+            let has_changed = known.as_ref().map(|known| &known.record) != Some(&pushed.record);
+            *known = Some(pushed);
+            has_changed
+        });
+    }
+
+    /// The pushed credentials, or `None` before the first push.
+    #[must_use]
+    pub const fn credentials(&self) -> &watch::Sender<Option<PushedCredentials>> {
+        &self.credentials
     }
 
     /// Whether `matches` holds for a user of the list.

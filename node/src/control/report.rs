@@ -135,6 +135,8 @@ fn users_report(status: UsersStatus) -> v1::UsersReport {
     v1::UsersReport {
         applied: status.applied,
         failure: status.failure.unwrap_or_default(),
+        checks_credentials: true,
+        later_credentials: status.later_credentials.as_ref().map(Into::into),
     }
 }
 

@@ -8,7 +8,7 @@ use standby_control::session::{NodeSession, SessionError};
 use standby_control::{ConvertError, v1};
 use standby_core::replica::Input;
 use standby_core::{ClusterId, Epoch, Index, NodeId, Position, feed};
-use standby_interface::{Bypasses, User, UserList};
+use standby_interface::{Bypasses, Lockdown, PushedCredentials, User, UserList};
 use standby_store::log::LogReader;
 use standby_store::volume::PeerAddress;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -46,6 +46,8 @@ pub struct Session {
     pub mirror: super::MirrorTarget,
     /// Learns which hosts lack their relay.
     pub bypasses: Bypasses,
+    /// Learns whether clients may connect at all.
+    pub lockdown: Lockdown,
 }
 
 /// Lets the interface finish its work in progress, if this node leads the given epoch. It resolves
@@ -166,7 +168,7 @@ impl Session {
                 self.bypasses.set_relays_with_fallback(relays.collect());
                 self.bypasses
                     .set_followers_replace_relays(push.followers_replace_relays);
-                self.shared.control.users.set(take_users(&mut push));
+                self.configure_access(&mut push);
                 // The view is taken regardless, because it may fence this node (V2).
                 self.push_view(push)?;
                 return Ok(taken.err());
@@ -179,6 +181,21 @@ impl Session {
             _ => return Ok(Some(Refusal::UnknownCommand)),
         }
         Ok(None)
+    }
+
+    fn configure_access(&self, push: &mut v1::PushView) {
+        if let Some(refuses_clients) = push.refuses_clients {
+            self.lockdown.set(refuses_clients);
+        }
+        let users = &self.shared.control.users;
+        // These go first, so that a withdrawn certificate never gets the permissions of the new list.
+        if let Some(record) = push.credentials.take() {
+            users.set_credentials(PushedCredentials {
+                epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
+                record: record.into(),
+            });
+        }
+        users.set(take_users(push));
     }
 
     fn raise_level(&self, level: u32) -> Result<(), Refusal> {
@@ -262,7 +279,8 @@ impl Session {
 }
 
 fn take_users(push: &mut v1::PushView) -> Option<UserList> {
-    let list = push.users.take()?;
+    let only_narrows = push.users.is_none();
+    let list = push.users.take().or(push.users_at_most.take())?;
     let users = list.users.into_iter().map(|user| User {
         name: user.name,
         read: user.read,
@@ -274,6 +292,7 @@ fn take_users(push: &mut v1::PushView) -> Option<UserList> {
         epoch: push.view.as_ref().map(|view| Epoch(view.epoch)),
         users: users.collect(),
         has_other_clients: list.has_other_clients,
+        only_narrows,
     })
 }
 

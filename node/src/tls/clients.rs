@@ -158,8 +158,11 @@ impl ClientPortTls {
         let names_user = settings.trusts_cluster || settings.options.client_cert_auth;
         let leaf = chain.first().filter(|_| names_user);
         let names = leaf.and_then(|leaf| certificate::dns_names(leaf).ok());
+        let is_declared =
+            (names.iter().flatten()).any(|name| name.ends_with(identity::USER_SUFFIX));
+        let credential = || certificate::organizational_unit(leaf?)?.parse().ok();
         ClientIdentity {
-            is_declared: (names.iter().flatten()).any(|name| name.ends_with(identity::USER_SUFFIX)),
+            credential: is_declared.then(|| credential().unwrap_or_default()),
             common_name: leaf.and_then(|leaf| certificate::common_name(leaf)),
             is_node: loaded
                 .verifier

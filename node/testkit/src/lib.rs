@@ -91,6 +91,7 @@ pub struct LoopbackCluster {
     feeds: BTreeMap<usize, v1::FeedConfig>,
     scrub: Option<v1::ScrubConfig>,
     users: Option<v1::UserList>,
+    refuses_clients: bool,
     followers_replace_relays: bool,
 }
 
@@ -184,6 +185,7 @@ impl LoopbackCluster {
             feeds: BTreeMap::new(),
             scrub: None,
             users: None,
+            refuses_clients: false,
             followers_replace_relays: false,
         })
     }
@@ -523,6 +525,12 @@ impl LoopbackCluster {
         self.push(&[]).await
     }
 
+    /// Tells the nodes whether their clients lack the restriction of a `NetworkPolicy`.
+    pub async fn set_refuses_clients(&mut self, refuses: bool) -> anyhow::Result<()> {
+        self.refuses_clients = refuses;
+        self.push(&[]).await
+    }
+
     /// Declares etcd's users, as `spec.etcd.users` does.
     pub async fn set_users(&mut self, users: v1::UserList) -> anyhow::Result<()> {
         self.users = Some(users);
@@ -558,6 +566,8 @@ impl LoopbackCluster {
             feed: None,
             scrub: self.scrub.clone(),
             users: self.users.clone(),
+            refuses_clients: Some(self.refuses_clients),
+            ..v1::PushView::default()
         };
         for (at, session) in self.sessions.iter().enumerate() {
             let Some(session) = session else { continue };

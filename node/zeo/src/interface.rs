@@ -133,6 +133,7 @@ impl Interface for Zeo {
             shares: self.shares,
             service_delay: parts.service_delay,
             bypasses: parts.bypasses.clone(),
+            lockdown: parts.lockdown.clone(),
         };
         let writers = acceptor(Access::ReadWrite);
         let readers = acceptor(Access::ReadOnly);

@@ -15,7 +15,7 @@ mod tls;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::etcd::{EtcdAuth, EtcdOptions, EtcdUser, PasswordSecret};
+pub use self::etcd::{EtcdAuth, EtcdOptions, EtcdUser, PasswordSecret, UserSecret};
 pub use self::failover::{
     Detection, Failover, FailoverLimit, FailoverMode, Maintenance, MaintenanceWindow, Preference,
 };

@@ -36,7 +36,7 @@ pub use cluster::{
     Failover, FailoverLimit, FailoverMode, ImagePullPolicy, Interface, Maintenance,
     MaintenanceWindow, Metadata, NetworkPolicyOptions, NetworkSource, PasswordSecret, Preference,
     Reads, Relay, RelayFallback, RelayMode, Resources, ServerSecret, ServiceOptions,
-    ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls,
+    ServiceTemplate, ServiceType, StandbyCluster, StandbyClusterSpec, Storage, Tls, UserSecret,
 };
 pub use group::{GroupNodeStatus, GroupStatus, GroupStorage, Promotion, ReplicaGroup};
 pub use placement::{Placement, Spread, SpreadPolicy};
@@ -44,7 +44,7 @@ pub use scrub::{Scrub, ScrubStatus};
 pub use status::{
     CommittedStatus, DataLoss, FailoverStatus, FailoverSteps, HealthyPodSpec, NextStep, NodeRole,
     NodeStatus, OptionStatus, OrderOutcome, OrderStatus, RolloutStatus, StandbyClusterStatus,
-    UpgradeState, UpgradeStatus,
+    UpgradeState, UpgradeStatus, UserStatus,
 };
 pub use view::{
     ChangeError, Closed, Consent, ConsentKind, SpecError, StandbyView, StandbyViewSpec,

@@ -53,10 +53,17 @@ pub const ANNOTATION_VOLUME: &str = "standby.dev/volume";
 pub const ANNOTATION_ELIGIBLE_HOSTS: &str = "standby.dev/eligible-hosts";
 /// Pod and view annotation: the object had no owner, as after a restore, and the operator adopted it.
 pub const ANNOTATION_ADOPTED: &str = "standby.dev/adopted";
+/// Pod annotation, set to `true`: its clients need neither a certificate nor a password.
+pub const ANNOTATION_NO_CREDENTIALS: &str = "standby.dev/no-credentials";
 /// Certificate Secret annotation: when the certificate is due for renewal (RFC 3339).
 pub const ANNOTATION_RENEW_AT: &str = "standby.dev/renew-at";
-/// Annotation of the operator's Secret: the comma-separated users that may have a Secret.
+/// Annotation of the operator's Secret: the comma-separated users to which 0.10.0 has issued certificates.
 pub const ANNOTATION_USERS: &str = "standby.dev/users";
+/// Annotation of the CA's Secret, or of the operator's if the CA is the user's: the valid credentials of
+/// declared users, as JSON.
+pub const ANNOTATION_CREDENTIALS: &str = "standby.dev/credentials";
+/// Cluster annotation, followed by the name of a declared user: a new value replaces its certificate.
+pub const ANNOTATION_PREFIX_ROTATE: &str = "rotate.standby.dev/";
 /// CA Secret annotation: the administrator sets it to `true` to rotate the CA.
 pub const ANNOTATION_ROTATE_CA: &str = "standby.dev/rotate-ca";
 /// CA Secret annotation: since when every certificate has been consistent with this CA (RFC 3339).

@@ -14,7 +14,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use self::cluster::{CommittedStatus, NodeStatus, StandbyClusterStatus};
+pub use self::cluster::{CommittedStatus, NodeStatus, StandbyClusterStatus, UserStatus};
 pub use self::rollout::{HealthyPodSpec, RolloutStatus, UpgradeState, UpgradeStatus};
 
 // The strings are the values of the `standby.dev/role` label. The roles are ordered from the one that

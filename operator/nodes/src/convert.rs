@@ -144,6 +144,8 @@ fn take_storage(report: &mut v1::Report) -> StorageReport {
         users: report.users.take().map(|users| UsersReport {
             applied: users.applied,
             failure: Some(users.failure).filter(|why| !why.is_empty()),
+            checks_credentials: users.checks_credentials,
+            later_credentials: users.later_credentials.map(Into::into),
         }),
     }
 }

@@ -28,6 +28,8 @@ struct Stored {
     objects: BTreeMap<Key, Arc<Value>>,
     /// Every change, with its plural and its type. The one at index N has resource version N + 1.
     history: Vec<(String, &'static str, Arc<Value>)>,
+    /// The plural of the kind that cannot be written.
+    refused: Option<&'static str>,
 }
 
 impl ApiServer {
@@ -74,6 +76,35 @@ impl ApiServer {
         };
         let key = [plural.to_owned(), text("namespace"), text("name")];
         self.commit(&mut self.state.lock(), key, "MODIFIED", object);
+    }
+
+    pub fn add_hosts(&self) {
+        for host in 0..3 {
+            let status = json!({"conditions": [{"type": "Ready", "status": "True"}]});
+            let metadata = json!({"name": format!("host-{host}")});
+            self.store("nodes", json!({"metadata": metadata, "status": status}));
+        }
+    }
+
+    pub fn edit(&self, plural: &str, namespace: &str, name: &str, edit: impl FnOnce(&mut Value)) {
+        let key = [plural, namespace, name].map(str::to_owned);
+        let mut state = self.state.lock();
+        let mut object = Value::clone(&state.objects[&key]);
+        edit(&mut object);
+        self.commit(&mut state, key, "MODIFIED", object);
+    }
+
+    pub fn remove_where(&self, is_removed: impl Fn(&Value) -> bool) {
+        let mut state = self.state.lock();
+        for (key, object) in state.objects.clone() {
+            if is_removed(&object) {
+                self.commit(&mut state, key, "DELETED", Value::clone(&object));
+            }
+        }
+    }
+
+    pub fn refuse_writes(&self, plural: Option<&'static str>) {
+        self.state.lock().refused = plural;
     }
 
     fn commit(
@@ -161,6 +192,9 @@ async fn handle(
         return body.into_response();
     }
     let mut state = server.state.lock();
+    if method != Method::GET && state.refused == Some(path[0]) {
+        return failure(StatusCode::FORBIDDEN, "Forbidden");
+    }
     let stored = state.objects.get(&key).cloned();
     let expected = &sent["metadata"]["resourceVersion"];
     let is_apply = headers
@@ -181,6 +215,10 @@ async fn handle(
                 patched["status"] = sent["status"].take();
             } else {
                 json_patch::merge(&mut patched, &sent);
+            }
+            // As in Kubernetes, a write that changes nothing keeps the version.
+            if patched == *stored {
+                return stored.to_string().into_response();
             }
             ("MODIFIED", patched)
         }

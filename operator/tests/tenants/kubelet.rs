@@ -25,14 +25,7 @@ pub struct Kubelet {
 
 impl Kubelet {
     pub fn new(api: ApiServer, seed: u64) -> Self {
-        for host in 0..3 {
-            let ready = json!([{"type": "Ready", "status": "True"}]);
-            let metadata = json!({"name": format!("host-{host}")});
-            api.store(
-                "nodes",
-                json!({"metadata": metadata, "status": {"conditions": ready}}),
-            );
-        }
+        api.add_hosts();
         Self {
             api,
             fleet: Fleet::default(),

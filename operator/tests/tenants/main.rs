@@ -3,12 +3,15 @@
 //!
 //! `TENANTS_SEEDS` sets the number of seeds, and `TENANTS_FROM` the first. A seed fixes the objects and
 //! the sequence of wrong reports, but not their timing.
+//!
+//! [`access`] has the tests of the tenants within one cluster.
 
 #![allow(
     clippy::unwrap_used,
     reason = "the helpers of a test fail by panicking"
 )]
 
+mod access;
 mod api_server;
 mod kubelet;
 mod odd_objects;
@@ -67,7 +70,8 @@ async fn run(seed: u64) {
     // The first half is there when the caches are listed, and the second arrives through the watches.
     let mut invalid = odd_objects::store(&api, "odd-0", &mut random);
     let directory = tempfile::tempdir().unwrap();
-    let mut operator = Operator::start(&api, directory.path());
+    let program = Path::new(env!("CARGO_BIN_EXE_standby-operator"));
+    let mut operator = Operator::start(program, &api, directory.path());
     let status =
         |namespace: &str, name: &str| api.get("standbyclusters", namespace, name)["status"].take();
     let is_safe = |namespace| has_condition(&status(namespace, "db"), "Safe", "CanFailOver");
@@ -137,7 +141,7 @@ struct Operator {
 }
 
 impl Operator {
-    fn start(api: &ApiServer, directory: &Path) -> Self {
+    fn start(program: &Path, api: &ApiServer, directory: &Path) -> Self {
         let kubeconfig = directory.join("kubeconfig");
         let log = directory.join("log");
         let config = json!({
@@ -147,7 +151,7 @@ impl Operator {
             "users": [{"name": "test", "user": {}}],
         });
         std::fs::write(&kubeconfig, config.to_string()).unwrap();
-        let process = Command::new(env!("CARGO_BIN_EXE_standby-operator"))
+        let process = Command::new(program)
             .args([
                 "--node-image=node:1",
                 "--identity=test",

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use standby_core::identity::CLIENT;
 use standby_interface::User;
 
+use super::ranges::KeySet;
 use super::store::{AuthStore, ROOT};
 use crate::pb::authpb::{Permission, permission::Type};
 use crate::pb::commandpb::AddUser;
@@ -32,6 +33,16 @@ impl AuthStore {
     /// Whether a list has named the user `name`, and no later one has removed it.
     pub fn is_declared(&self, name: &str) -> bool {
         self.roles.contains_key(&role_of(name))
+    }
+
+    /// Whether any user is declared.
+    pub(super) fn has_declared_users(&self) -> bool {
+        self.declared_names().any(|name| name != CLIENT)
+    }
+
+    fn declared_names(&self) -> impl Iterator<Item = &str> {
+        let roles = self.roles.keys();
+        roles.filter_map(|role| role.strip_prefix(ROLE_PREFIX))
     }
 
     /// Whether the user `name` holds the role of a declared user, and is no later one of that name.
@@ -68,15 +79,7 @@ impl AuthStore {
             CLIENT => has_client,
             _ => users.iter().any(|user| user.name == name),
         };
-        let mut changes = Vec::new();
-        let roles = self.roles.keys();
-        let declared = roles.filter_map(|role| role.strip_prefix(ROLE_PREFIX));
-        for name in declared.filter(|name| !is_wanted(name)) {
-            if self.users.contains_key(name) {
-                changes.push(Change::DeleteUser(name.to_owned()));
-            }
-            changes.push(Change::DeleteRole(role_of(name)));
-        }
+        let mut changes = self.removals(is_wanted);
         for user in users.iter().filter(|user| !self.is_taken(&user.name)) {
             self.declare(&user.name, &permissions(user), None, &mut changes);
         }
@@ -92,6 +95,33 @@ impl AuthStore {
                 changes.push(grant_role(ROOT, ROOT));
             }
             changes.push(Change::Enable(token_key()));
+        }
+        changes
+    }
+
+    /// The changes that take away whatever `users` do not have, and that give nobody more.
+    pub fn changes_within(&self, users: &[User]) -> Vec<Change> {
+        let is_listed = |name: &str| users.iter().any(|user| user.name == name);
+        let mut changes = self.removals(|name| [ROOT, CLIENT].contains(&name) || is_listed(name));
+        for user in users {
+            if let Some(role) = self.roles.get(&role_of(&user.name))
+                && self.has_declared_role(&user.name)
+            {
+                let common = intersection(&role.key_permission, &permissions(user));
+                self.declare(&user.name, &common, None, &mut changes);
+            }
+        }
+        changes
+    }
+
+    /// The changes that delete the declared users that are not wanted.
+    fn removals(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for name in self.declared_names().filter(|name| !is_wanted(name)) {
+            if self.users.contains_key(name) {
+                changes.push(Change::DeleteUser(name.to_owned()));
+            }
+            changes.push(Change::DeleteRole(role_of(name)));
         }
         changes
     }
@@ -181,6 +211,40 @@ fn permissions(user: &User) -> Vec<Permission> {
         range_end,
     })
     .collect()
+}
+
+/// What both lists permit. Their ranges are prefixes or single keys, so two are nested or disjoint.
+fn intersection(granted: &[Permission], wanted: &[Permission]) -> Vec<Permission> {
+    let contains = |outer: &Permission, inner: &Permission| {
+        KeySet::of([(&outer.key, &outer.range_end)].into_iter())
+            .covers(&inner.key, &inner.range_end)
+    };
+    let mut common = BTreeMap::new();
+    for (old, new) in granted
+        .iter()
+        .flat_map(|old| wanted.iter().map(move |new| (old, new)))
+    {
+        let inner = match (contains(old, new), contains(new, old)) {
+            (true, _) => new,
+            (_, true) => old,
+            _ => continue,
+        };
+        let kind = match (old.perm_type(), new.perm_type()) {
+            (Type::Readwrite, kind) | (kind, Type::Readwrite) => kind,
+            (Type::Read, Type::Read) => Type::Read,
+            _ => continue,
+        };
+        let known = common.entry((&inner.key, &inner.range_end)).or_insert(kind);
+        if *known != kind {
+            *known = Type::Readwrite;
+        }
+    }
+    let permission = |((key, range_end), kind): ((&Bytes, &Bytes), Type)| Permission {
+        perm_type: kind.into(),
+        key: key.clone(),
+        range_end: range_end.clone(),
+    };
+    common.into_iter().map(permission).collect()
 }
 
 fn add_user(name: &str) -> Change {

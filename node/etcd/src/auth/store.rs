@@ -16,7 +16,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
+use standby_core::credentials::Credentials;
+use tokio::sync::watch;
 
+use super::credentials;
 use super::ranges::KeySet;
 use crate::limits::{AUTH_ITEM_BYTES, AUTH_RECORD_COPIES};
 use crate::pb::authpb::{self, permission::Type};
@@ -71,6 +74,8 @@ pub(crate) struct AuthStore {
     pub users: BTreeMap<String, Arc<User>>,
     pub roles: BTreeMap<String, Arc<authpb::Role>>,
     permitted: BTreeMap<String, Arc<Permitted>>,
+    /// The records that some of the roles spell out. There are two only while the author changes.
+    pub(super) credentials: Arc<[Credentials]>,
 }
 
 /// The keys that a role permits.
@@ -103,6 +108,7 @@ impl Default for AuthStore {
             users: BTreeMap::new(),
             roles: BTreeMap::new(),
             permitted: BTreeMap::new(),
+            credentials: Arc::default(),
         }
     }
 }
@@ -188,6 +194,9 @@ impl AuthStore {
             self.permitted.remove(name);
             self.roles.remove(name);
         }
+        if name.starts_with(credentials::ROLE_PREFIX) {
+            self.credentials = self.read_credentials().into();
+        }
         let holders = self.users.iter().filter(|(_, user)| user.has_role(name));
         let holders: Vec<_> = holders
             .map(|(name, user)| (name.clone(), user.record.clone()))
@@ -204,6 +213,7 @@ pub(crate) struct Published {
     /// Spares requests the lock while auth is off.
     enabled: AtomicBool,
     store: RwLock<Arc<AuthStore>>,
+    changes: watch::Sender<()>,
 }
 
 impl Published {
@@ -218,5 +228,11 @@ impl Published {
     pub fn set(&self, store: &Arc<AuthStore>) {
         *self.store.write() = Arc::clone(store);
         self.enabled.store(store.enabled, Ordering::Release);
+        self.changes.send_replace(());
+    }
+
+    /// Follows the calls of [`Self::set`].
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
     }
 }

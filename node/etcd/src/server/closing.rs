@@ -7,19 +7,20 @@
 use std::future::pending;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use http::Version;
 use standby_core::route::Route;
-use standby_interface::{Bypasses, Departures, Limit, MemberInfo};
+use standby_interface::{Bypasses, Departures, Limit, Lockdown, MemberInfo};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::connections::Generation;
-use super::{not_primary, rebalance};
+use super::{Peer, not_primary, rebalance};
 use crate::call;
+use crate::services::guard::Guard;
 
 /// Why the node asks a client to reconnect.
 #[derive(Clone, Copy, Debug)]
@@ -40,10 +41,12 @@ enum Reason {
     NotPrimary,
     /// This node has become the primary, and the client should use a follower.
     Rebalance,
+    /// No client may connect.
+    Lockdown,
 }
 
 /// The signals that concern all connections of a port. Cheap to clone.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(super) struct PortSignals {
     /// Asks the clients that named none of these members to reconnect.
     pub rebalance: watch::Sender<Vec<MemberInfo>>,
@@ -51,6 +54,9 @@ pub(super) struct PortSignals {
     /// Whether its clients are connected to other nodes too, and so can leave before this node exits.
     pub serves_member_ports: bool,
     pub bypasses: Bypasses,
+    pub lockdown: Lockdown,
+    /// Tells when a client's certificate is withdrawn.
+    pub guard: Option<Arc<Guard>>,
 }
 
 /// All that can end one connection.
@@ -59,6 +65,7 @@ pub(super) struct Closing<'a> {
     pub generation: &'a Generation,
     pub connection: &'a call::Connection,
     pub address: Option<SocketAddr>,
+    pub peer: Option<&'a Peer>,
     /// Canceled when a new connection needs this one's slot.
     pub eviction: CancellationToken,
     /// The name that the client gave to TLS, or else in its first request.
@@ -126,6 +133,7 @@ impl Closing<'_> {
             &limit = self.connection.account.reconnect.wait() => Reason::Memory(limit),
             () = self.eviction.cancelled() => Reason::Idle,
             () = self.generation.closing.cancelled() => Reason::PortClosing,
+            () = port.lockdown.begins() => Reason::Lockdown,
             _ = port.departures.of(source) => Reason::RelayLeaving,
             () = port.departures.of_node(), if port.serves_member_ports => Reason::MemberLeaving,
             () = port.bypasses.must_reconnect(|| self.route.get().map(Route::kind), source) => Reason::Bypass,
@@ -141,7 +149,18 @@ impl Closing<'_> {
                 pending::<()>().await;
             }
         };
+        let withdrawn = async {
+            match (
+                &self.port.guard,
+                self.peer.filter(|peer| peer.is_declared()),
+            ) {
+                // Boxed, so that other connections do not keep its memory.
+                (Some(guard), Some(peer)) => Box::pin(guard.withdrawal_of(peer)).await,
+                _ => pending().await,
+            }
+        };
         tokio::select! {
+            () = withdrawn => {}
             &limit = self.connection.account.abort.wait() => limit.record(self.address),
             () = evicted_unused => {}
             () = self.generation.closed.cancelled() => {}

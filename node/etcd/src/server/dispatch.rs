@@ -11,11 +11,12 @@ use tonic::body::Body;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tower::Service;
 
+use super::Peer;
 use super::request_size::{Limited, MessageLimits};
 use super::switchover::SwitchoverProxy;
 use super::watch;
 use crate::call::{Call, read_ahead};
-use crate::http::HttpApi;
+use crate::http::{self as endpoints, HttpApi};
 use crate::pb::etcdserverpb::auth_server::AuthServer;
 use crate::pb::etcdserverpb::cluster_server::ClusterServer;
 use crate::pb::etcdserverpb::kv_server::KvServer;
@@ -29,6 +30,7 @@ use crate::services::diagnosis::DiagnosisService;
 use crate::services::kv::{KvService, Traced};
 use crate::services::lease::LeaseService;
 use crate::services::maintenance::MaintenanceService;
+use crate::services::node::Node;
 use crate::services::queue::QueueService;
 use crate::services::watch::WatchService;
 
@@ -49,6 +51,7 @@ pub(super) struct Servers<H> {
     pub election: ElectionServer<QueueService>,
     /// The HTTP endpoints of `usage` and `top`.
     pub diagnosis: DiagnosisService,
+    pub node: Node,
     /// The limits on the messages of the KV service.
     pub limits: MessageLimits,
     pub health: HealthServer<H>,
@@ -73,10 +76,28 @@ impl<H: Health> Service<Request<Body>> for Dispatch<H> {
 
     fn call(&mut self, request: Request<Body>) -> ResponseFuture {
         let servers = &self.0;
-        if !servers.proxy.is_active() || !belongs_to_primary(&request) {
-            return servers.handle(request);
-        }
+        let guard = servers.node.guard();
+        let peer = request.extensions().get::<Peer>();
+        let Some(peer) = peer.filter(|peer| guard.admit(peer).is_err()).cloned() else {
+            return servers.route(request);
+        };
         let servers = Arc::clone(servers);
+        Box::pin(async move {
+            match servers.node.admit_certificate(&peer).await {
+                Ok(()) => servers.route(request).await,
+                Err(error) if is_grpc(&request) => Ok(Status::from(error).into_http()),
+                Err(error) => Ok(endpoints::forbidden(&error)),
+            }
+        })
+    }
+}
+
+impl<H: Health> Servers<H> {
+    fn route(self: &Arc<Self>, request: Request<Body>) -> ResponseFuture {
+        if !self.proxy.is_active() || !belongs_to_primary(&request) {
+            return self.handle(request);
+        }
+        let servers = Arc::clone(self);
         Box::pin(async move {
             match servers.proxy.forward(request).await {
                 Ok(response) => Ok(response),
@@ -84,9 +105,7 @@ impl<H: Health> Service<Request<Body>> for Dispatch<H> {
             }
         })
     }
-}
 
-impl<H: Health> Servers<H> {
     fn handle(&self, request: Request<Body>) -> ResponseFuture {
         // Cloning a server only increments a reference count.
         let path = request.uri().path();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use prometheus::Registry;
-use standby_interface::{Bypasses, Departures, ServeError};
+use standby_interface::{Bypasses, Departures, Lockdown, ServeError};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tonic_health::pb::health_server::HealthServer;
@@ -54,6 +54,8 @@ pub struct ServerOptions {
     pub departures: Departures,
     /// The clients that get one because they bypass a relay.
     pub bypasses: Bypasses,
+    /// Whether clients may connect at all.
+    pub lockdown: Lockdown,
     /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
@@ -82,6 +84,8 @@ impl EtcdServer {
         );
         connections.signals.departures = options.departures.clone();
         connections.signals.bypasses = options.bypasses.clone();
+        connections.signals.lockdown = options.lockdown.clone();
+        connections.signals.guard = Some(Arc::clone(node.guard()));
         connections.view = Some(node.view().clone());
         let diagnosis = DiagnosisService::new(node.clone(), hub.clone(), connections.top.clone());
         Self {
@@ -221,6 +225,7 @@ impl EtcdServer {
             election: ElectionServer::new(QueueService::new(node.clone(), self.hub.clone()))
                 .max_decoding_message_size(limits.message_bytes()),
             diagnosis: self.diagnosis.clone(),
+            node: node.clone(),
             limits: limits.clone(),
             health,
             http: Arc::new(http),

@@ -239,6 +239,9 @@ struct Connection<S> {
 
 impl<S: Handler> Connection<S> {
     async fn run(self, stream: Box<dyn Stream>, tls: Option<EndpointTls>, generation: Generation) {
+        if Box::pin(self.server.signals.lockdown.refuses_connection()).await {
+            return;
+        }
         let Some(tls) = tls else {
             return self
                 .serve_http(Established::plaintext(stream), generation)
@@ -275,7 +278,7 @@ impl<S: Handler> Connection<S> {
     }
 
     async fn serve_http(self, established: Established, generation: Generation) {
-        let peer = established.peer;
+        let peer = established.peer.as_ref();
         let service = self.service;
         let peer_ip = self.address.map(|address| address.ip());
         let fallback = FallbackRoute::new(self.fallback, peer_ip);
@@ -308,7 +311,7 @@ impl<S: Handler> Connection<S> {
                 request.version()
             });
             let mut request = request.map(Body::new);
-            if let Some(peer) = &peer {
+            if let Some(peer) = peer {
                 peer.attach(&mut request);
             }
             Dialed::attach(&mut request);
@@ -328,6 +331,7 @@ impl<S: Handler> Connection<S> {
             generation: &generation,
             connection: &shared,
             address: self.address,
+            peer,
             eviction: slot.eviction(),
             route,
             version,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, Request};
+use standby_core::credentials::Credential;
 use standby_interface::ClientIdentity;
 
 /// The client's common name in base64, on a forwarded request. Trusted only from a node.
@@ -18,17 +19,30 @@ const FORWARDED_DECLARED: HeaderName = HeaderName::from_static("standby-client-d
 pub struct Peer {
     common_name: Option<Arc<str>>,
     is_node: bool,
-    is_declared: bool,
+    declaration: Option<Declaration>,
+}
+
+/// What the certificate of a declared user claims.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Declaration {
+    /// `None` on a forwarded request that names no user.
+    pub user: Option<Arc<str>>,
+    /// `None` on a forwarded request, because the client's own node has checked it.
+    pub credential: Option<Credential>,
 }
 
 impl From<ClientIdentity> for Peer {
     fn from(identity: ClientIdentity) -> Self {
         let is_node = identity.is_node;
         let common_name = identity.common_name.filter(|_| !is_node);
+        let common_name = common_name.map(Arc::<str>::from);
         Self {
-            common_name: common_name.map(Arc::from),
+            declaration: identity.credential.map(|credential| Declaration {
+                user: Some(common_name.clone().unwrap_or_default()),
+                credential: Some(credential),
+            }),
+            common_name,
             is_node,
-            is_declared: identity.is_declared,
         }
     }
 }
@@ -49,13 +63,17 @@ impl Peer {
     /// Whether the client's certificate is a declared user's.
     #[must_use]
     pub const fn is_declared(&self) -> bool {
-        self.is_declared
+        self.declaration.is_some()
+    }
+
+    pub(crate) const fn declaration(&self) -> Option<&Declaration> {
+        self.declaration.as_ref()
     }
 
     /// A client that names no user, and is restricted like this one.
     pub(crate) fn anonymous(&self) -> Self {
         Self {
-            is_declared: self.is_declared,
+            declaration: self.declaration.clone(),
             ..Self::default()
         }
     }
@@ -68,7 +86,11 @@ impl Peer {
             let name = name.and_then(|name| STANDARD.decode(name).ok());
             let name = name.and_then(|name| String::from_utf8(name).ok());
             peer.common_name = name.map(Arc::from);
-            peer.is_declared = request.headers().contains_key(FORWARDED_DECLARED);
+            let is_declared = request.headers().contains_key(FORWARDED_DECLARED);
+            peer.declaration = is_declared.then(|| Declaration {
+                user: peer.common_name.clone(),
+                credential: None,
+            });
         }
         request.extensions_mut().insert(peer);
     }

@@ -8,6 +8,7 @@ use super::node::Node;
 use crate::auth::Access;
 use crate::command::Caller;
 use crate::error::{AuthError, EtcdError};
+use crate::server::Peer;
 
 impl Node {
     /// On the primary and on the HA port, waits until every acknowledged change is applied.
@@ -16,6 +17,13 @@ impl Node {
             return Ok(());
         }
         self.barrier().await
+    }
+
+    /// Like [`Guard::admit`](super::guard::Guard::admit), but refuses only on current state.
+    pub(crate) async fn admit_certificate(&self, peer: &Peer) -> Result<(), EtcdError> {
+        self.guard().await_enforced().await?;
+        self.catch_up().await?;
+        Ok(self.guard().admit(peer)?)
     }
 
     /// Like [`Guard::check`](super::guard::Guard::check), but refuses only on current state: a new primary may not have applied

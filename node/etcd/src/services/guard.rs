@@ -190,14 +190,64 @@ impl Guard {
             return self.tokens.identify(store, token, unix_time()).map(Some);
         }
         let peer = who.extensions.get::<Peer>();
-        let name = peer.and_then(Peer::common_name);
-        // A removed user's certificate stays valid, and must not act as a later user of its name.
-        if peer.is_some_and(Peer::is_declared)
-            && name.is_some_and(|name| !store.has_declared_role(name))
-        {
-            return Err(AuthError::PermissionDenied);
+        Ok(peer.and_then(Peer::common_name).map(Caller::named))
+    }
+
+    /// Refuses a declared user's certificate unless its declaration is in effect. Every request, event
+    /// and open connection is subject to this rule, whatever other proof it has.
+    pub(crate) fn admit(&self, peer: &Peer) -> Result<(), AuthError> {
+        if !peer.is_declared() {
+            return Ok(());
         }
-        Ok(name.map(Caller::named))
+        self.admit_in(self.enforced()?.as_deref(), peer)
+    }
+
+    fn admit_in(&self, store: Option<&AuthStore>, peer: &Peer) -> Result<(), AuthError> {
+        let Some(declaration) = peer.declaration() else {
+            return Ok(());
+        };
+        // Without auth there are no permissions, and this certificate must not open all keys.
+        let store = store.ok_or(AuthError::NotReady)?;
+        let Some(user) = &declaration.user else {
+            return Ok(());
+        };
+        let is_valid = |credential| {
+            let pushed = self.declared_users.credentials().borrow();
+            store.admits(pushed.as_ref().map(|all| &all.record), user, credential)
+        };
+        let is_admitted =
+            store.has_declared_role(user) && declaration.credential.is_none_or(is_valid);
+        is_admitted.ok_or(AuthError::PermissionDenied)
+    }
+
+    /// Resolves after a change of users or credentials that leaves `peer` refused. Its connection is
+    /// then closed, which ends even the streams that have nothing to deliver. A connection that was
+    /// refused from the start stays open until then, so that its client learns why.
+    pub(crate) fn withdrawal_of(&self, peer: &Peer) -> impl Future<Output = ()> {
+        let mut pushes = self.declared_users.credentials().subscribe();
+        let mut stores = self.view.auth().changes();
+        async move {
+            loop {
+                tokio::select! {
+                    Ok(()) = pushes.changed() => {}
+                    Ok(()) = stores.changed() => {}
+                }
+                if self.admit(peer).is_err() {
+                    let user = peer.common_name();
+                    tracing::debug!(user, "closing a connection whose certificate is withdrawn");
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Like [`Self::enforced`], if the request's certificate is admitted in that state.
+    fn enforced_for(&self, who: &Credentials) -> Result<Option<Arc<AuthStore>>, AuthError> {
+        let store = self.enforced()?;
+        if let Some(peer) = who.extensions.get() {
+            self.admit_in(store.as_deref(), peer)?;
+        }
+        Ok(store)
     }
 
     /// Applies `rule` to the request's user, and returns that user if auth is on.
@@ -206,11 +256,7 @@ impl Guard {
         who: &Credentials,
         rule: impl FnOnce(Access<'_>) -> Result<(), AuthError>,
     ) -> Result<Option<Caller>, AuthError> {
-        let store = match self.enforced() {
-            // Without auth there are no permissions, and this certificate must not open all keys.
-            Ok(None) if who.extensions.get().is_some_and(Peer::is_declared) => {
-                return Err(AuthError::NotReady);
-            }
+        let store = match self.enforced_for(who) {
             Ok(None) => return Ok(None),
             _ if who.extensions.get::<HealthCheck>().is_some() => return Ok(None),
             Ok(Some(store)) => store,
@@ -263,8 +309,11 @@ impl Guard {
         watcher: &mut Option<Watcher>,
         mut keys: impl Iterator<Item = &'a [u8]>,
     ) -> bool {
-        let Ok(Some(store)) = self.enforced() else {
-            return true;
+        let store = match self.enforced_for(who) {
+            Ok(Some(store)) => store,
+            Ok(None) => return true,
+            // The refusal of a new watch has no keys, and must reach the client.
+            Err(_) => return keys.next().is_none(),
         };
         if watcher.is_none() {
             let caller = self.identify(&store, who).ok().flatten();

@@ -29,6 +29,13 @@ pub fn common_name(der: &[u8]) -> Option<String> {
     name.map(str::to_owned)
 }
 
+/// The subject's first organizational unit.
+pub fn organizational_unit(der: &[u8]) -> Option<String> {
+    let certificate = parse(der).ok()?;
+    let unit = certificate.subject().iter_organizational_unit().next()?;
+    unit.as_str().ok().map(str::to_owned)
+}
+
 /// The DNS names among the subject's alternative names.
 pub fn dns_names(der: &[u8]) -> Result<Vec<String>, CertificateError> {
     let certificate = parse(der)?;

@@ -63,6 +63,7 @@ async fn execute_all(
     let (driver, mut inbox) = mpsc::unbounded_channel();
     let (_changes, changed) = watch::channel(0);
     let session = Session {
+        lockdown: Lockdown::default(),
         cluster_id: ClusterId("c".into()),
         node: node(),
         run: "run".into(),

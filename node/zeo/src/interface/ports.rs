@@ -14,7 +14,7 @@ use standby_core::route::{Route, RouteKind};
 use standby_interface::limits::{HANDSHAKE_TIMEOUT, TLS_BUFFER_BYTES};
 use standby_interface::tls::{Expected, Trust, log_failed_handshake, warn_of_mismatch};
 use standby_interface::{
-    Bypasses, ConnectionSlots, Listener, Port, Role, RoleInfo, Slot, Stream, TlsSource,
+    Bypasses, ConnectionSlots, Listener, Lockdown, Port, Role, RoleInfo, Slot, Stream, TlsSource,
     rate_limited,
 };
 use tokio::io::AsyncWriteExt as _;
@@ -45,6 +45,7 @@ pub(super) struct Acceptor {
     /// See [`standby_interface::ServeParts::service_delay`].
     pub service_delay: Duration,
     pub bypasses: Bypasses,
+    pub lockdown: Lockdown,
 }
 
 /// A connection that the server does not count yet.
@@ -71,7 +72,11 @@ impl Acceptor {
             let server = self.server.clone();
             let access = self.access;
             let bypasses = self.bypasses.clone();
+            let lockdown = self.lockdown.clone();
             tokio::spawn(async move {
+                if lockdown.refuses_connection().await {
+                    return;
+                }
                 let address = accepted.address;
                 let peer = address.map_or("unix".to_owned(), |address| address.to_string());
                 let source = address.as_ref().map(SocketAddr::ip);
@@ -86,8 +91,10 @@ impl Acceptor {
                 tokio::select! {
                     biased;
                     () = &mut connection => return,
-                    () = relay_returns => flags.must_reconnect.store(true, Ordering::Relaxed),
+                    () = relay_returns => {}
+                    () = lockdown.begins() => {}
                 }
+                flags.must_reconnect.store(true, Ordering::Relaxed);
                 connection.await;
             });
         }

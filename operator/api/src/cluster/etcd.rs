@@ -1,5 +1,7 @@
 //! `spec.etcd`.
 
+use std::collections::BTreeMap;
+
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
@@ -84,7 +86,7 @@ pub struct EtcdOptions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct EtcdUser {
-    /// The user's name. Its client certificate is in the Secret NAME-user-USER.
+    /// The user's name. Its certificates are valid until it is removed, and never again.
     #[schemars(
         length(min = 1, max = 63),
         regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$")
@@ -93,7 +95,7 @@ pub struct EtcdUser {
         "a user's name must not be root, nor end in -tls as the nodes' Secrets do"
     ))]
     pub name: String,
-    /// Key prefixes that it may read and watch, such as /config/.
+    /// Key prefixes that it may read and watch, such as /config/. They have no wildcards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 256)))]
     pub read: Vec<String>,
@@ -105,6 +107,32 @@ pub struct EtcdUser {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 2, max = 256), regex(pattern = r"^(/[^/]+)+/?$"))]
     pub kube_apiserver_prefix: Option<String>,
+    /// A new value withdraws the user's certificate within seconds, and puts another in its Secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_version: Option<i64>,
+    /// The Secret with the user's client certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret: Option<UserSecret>,
+}
+
+/// The name and the metadata of a user's Secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+pub struct UserSecret {
+    /// Name of the Secret, in the cluster's namespace. Defaults to NAME-user-USER.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 253),
+        regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
+    )]
+    pub name: Option<String>,
+    /// Additional labels.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::label_map")]
+    pub labels: BTreeMap<String, String>,
+    /// Additional annotations, for example to have a controller copy it to another namespace.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(schema_with = "crate::schemas::annotation_map")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// Settings of etcd's authentication.

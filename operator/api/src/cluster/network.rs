@@ -122,7 +122,8 @@ pub struct ServiceTemplate {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 317))]
     pub load_balancer_class: Option<String>,
-    /// CIDR blocks that the load balancer admits. If empty, it admits all.
+    /// CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no
+    /// credentials: then it admits the blocks in networkPolicy.clientsFrom.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32), inner(length(min = 1, max = 43)))]
     pub load_balancer_source_ranges: Vec<String>,
@@ -171,7 +172,8 @@ pub struct NetworkPolicyOptions {
 )]
 pub struct NetworkSource {
     /// A CIDR block outside the pods' network, such as 10.1.0.0/16. It must cover the address that
-    /// the nodes see, which behind a NodePort or a load balancer is often that of a host.
+    /// the nodes see. If clients need credentials, that is often a host's behind a NodePort or a load
+    /// balancer. If they need none, it is their own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 43))]
     pub cidr: Option<String>,

@@ -31,6 +31,19 @@ pub struct Resources {
     pub limits: BTreeMap<String, Quantity>,
 }
 
+impl Resources {
+    /// The default of a node. There is no CPU limit, because a throttled node delays every write. The
+    /// request lets three nodes and a relay fit a host with two CPUs.
+    #[must_use]
+    pub fn of_node() -> Self {
+        let amount = |name: &str, amount: &str| (name.to_owned(), Quantity(amount.to_owned()));
+        Self {
+            requests: [amount("cpu", "100m"), amount("memory", "1Gi")].into(),
+            limits: [amount("memory", "1Gi")].into(),
+        }
+    }
+}
+
 // A `Quantity` is a string, but lacks the `Eq` that the derive needs.
 impl Eq for Resources {}
 

@@ -122,9 +122,6 @@ use crate::zeo::ZeoOptions;
     validation = Rule::new("!has(self.etcd) || !has(self.etcd.users) || self.etcd.users.size() == 0 || self.tls.client == 'Mutual'").field_path(".etcd.users").message(
         "etcd.users needs tls.client: Mutual, because a certificate identifies each user"
     ),
-    validation = Rule::new("!has(oldSelf.etcd) || !has(oldSelf.etcd.users) || oldSelf.etcd.users.size() == 0 || (has(self.etcd) && has(self.etcd.users))").field_path(".etcd.users").message(
-        "removing etcd.users would leave the users their access: set it to [] first"
-    ),
     validation = Rule::new("self.interface == 'Zeo' || !has(self.zeo)").field_path(".zeo").message(
         "zeo needs interface: Zeo"
     ),
@@ -195,9 +192,9 @@ pub struct StandbyClusterSpec {
     #[serde(default)]
     pub scrub: Scrub,
     /// Compute resources of each node. A node sizes its caches and its guards against overload from
-    /// the memory limit. Any value replaces the whole default. With {}, pods get the operator's
-    /// default requests, and no limit.
-    #[serde(default = "resources_default")]
+    /// the memory limit. An amount that is not named follows from the others or the default. With {},
+    /// pods get the operator's default requests, and no limit.
+    #[serde(default = "Resources::of_node")]
     pub resources: Resources,
     /// TLS settings. Traffic between nodes, and from the operator, always uses mutual TLS.
     #[serde(default)]
@@ -324,16 +321,6 @@ pub struct Storage {
     /// only if no autoscaler removes those hosts once they are idle, because the data goes with them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub hibernate_on_local_disks: bool,
-}
-
-/// There is no CPU limit, because a throttled node delays every write. The request lets three nodes
-/// and a relay fit a host with two CPUs.
-fn resources_default() -> Resources {
-    let amount = |name: &str, amount: &str| (name.to_owned(), Quantity(amount.to_owned()));
-    Resources {
-        requests: [amount("cpu", "100m"), amount("memory", "1Gi")].into(),
-        limits: [amount("memory", "1Gi")].into(),
-    }
 }
 
 /// The CEL rule that no Service offers the data to everyone outside Kubernetes without credentials.

@@ -164,6 +164,8 @@ string_enum! {
         CertificateExpired = "CertificateExpired",
         /// `Ready`: the primary cannot apply `spec.etcd.users`.
         UsersNotApplied = "UsersNotApplied",
+        /// `Ready`: a declared user's Secret does not hold a valid certificate yet.
+        AwaitingUserSecrets = "AwaitingUserSecrets",
         /// `Importing`: an import has begun and not finished, so no pack runs.
         ImportInProgress = "ImportInProgress",
         /// `StorageWarning`: a volume has too few inodes left for more blobs.

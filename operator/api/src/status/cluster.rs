@@ -100,6 +100,10 @@ pub struct StandbyClusterStatus {
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     #[schemars(length(max = 16))]
     pub replica_groups: Vec<GroupStatus>,
+    /// The users of spec.etcd.users.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 100))]
+    pub users: Vec<UserStatus>,
     /// The first 16 ready hosts that should run a relay, but have no ready one or one that lacks CPU.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(max = 253)))]
@@ -215,4 +219,22 @@ pub struct NodeStatus {
     /// The same latency of its fastest peer. Set only while the node is slow.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer_latency_micros: Option<i64>,
+}
+
+/// The state of a declared user.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct UserStatus {
+    /// The user's name.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// The Secret for its client certificate.
+    #[schemars(length(max = 253))]
+    pub secret_name: String,
+    /// Whether that Secret holds a valid certificate.
+    pub secret_ready: bool,
+    /// The first 8 other users that can read or write some of its keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8), inner(length(max = 63)))]
+    pub overlaps_with: Vec<String>,
 }

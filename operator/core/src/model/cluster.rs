@@ -21,6 +21,7 @@ use crate::spec::requests::Requests;
 use crate::spec::sites::Sites;
 use crate::spec::users::Users;
 use crate::spec::validate::{TrialState, ValidatedCluster};
+use crate::spec::withdrawals::Declarations;
 
 /// The desired state of a cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -157,6 +158,8 @@ pub struct DesiredResources {
     pub format_level: u32,
     /// `spec.etcd.users`, if that is set.
     pub users: Option<Arc<Users>>,
+    /// The users of the latest spec, whether or not that is valid.
+    pub declarations: Option<Arc<Declarations>>,
     /// Some pods may ask their clients for no certificate.
     pub lacks_mutual_tls: bool,
 }
@@ -342,6 +345,7 @@ fn desired(cluster: &ValidatedCluster) -> DesiredResources {
         interface: cluster.interface,
         format_level: cluster.format_level,
         users: cluster.users.clone(),
+        declarations: cluster.declarations.clone(),
         ..DesiredResources::default()
     };
     desired.set_pod_specs(cluster);

@@ -70,6 +70,8 @@ pub struct PodFacts {
     pub role_label: Option<String>,
     /// The spec hash that the pod was created with (annotation `standby.dev/built-from`).
     pub built_from: Option<String>,
+    /// Its clients need no credentials. A pod of 0.10.0 does not say so.
+    pub needs_no_credentials: bool,
     /// The node's image, which an admission webhook may have rewritten.
     pub image: Option<String>,
     /// The host accepts no new pods: it is cordoned or about to be removed.

@@ -8,6 +8,7 @@ mod cluster;
 mod event;
 mod feed;
 mod kubernetes;
+mod ledger;
 mod mirror;
 mod moment;
 mod observation;
@@ -28,6 +29,7 @@ pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits,
 pub use event::Event;
 pub use feed::{FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
 pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
+pub use ledger::Ledger;
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
 pub(crate) use observation::join_names;

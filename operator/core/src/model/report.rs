@@ -1,6 +1,7 @@
 //! The status report that a node sends to the operator.
 
 use standby_api::reasons::ConditionReason::{DiskFull, MemoryFull, QuotaReached};
+use standby_core::credentials::Credentials;
 use standby_core::{ClusterId, Epoch, Index, Latency, Micros, NodeId, Position, View};
 
 use super::feed::FeedReport;
@@ -234,6 +235,10 @@ pub struct UsersReport {
     pub applied: u64,
     /// Why a primary cannot apply its list.
     pub failure: Option<String>,
+    /// Whether the node refuses withdrawn certificates.
+    pub checks_credentials: bool,
+    /// The store's copy of the credentials, if it knows more than the pushed ones.
+    pub later_credentials: Option<Credentials>,
 }
 
 impl NodeReport {

@@ -363,6 +363,7 @@ fn pod_facts(pod: &Pod, seen: &mut FirstSeen, now: Micros) -> PodFacts {
         ready: condition(pod, "Ready", "True").is_some(),
         role_label: pod.labels().get(names::LABEL_ROLE).cloned(),
         built_from: pod.annotations().get(names::ANNOTATION_BUILT_FROM).cloned(),
+        needs_no_credentials: (pod.annotations()).contains_key(names::ANNOTATION_NO_CREDENTIALS),
         image: node_image(pod),
         since: seen.since(format!("pod/{uid}"), now),
         created_at: pod.metadata.creation_timestamp.as_ref().map(|time| time.0),

@@ -142,8 +142,6 @@ fn revocation(ctx: Context<'_>) -> Verdict {
     let requests = &ctx.observation.cluster.requests;
     if ctx.tracker.finished_revocation == requests.revoke_certificates {
         done("no Secret trusts the earlier CAs any more")
-    } else if requests.paused {
-        accepted("waiting: the cluster is paused")
     } else if let Some(refusal) = ctx.tracker.refusals.get(Writer::Objects) {
         accepted(format!(
             "the CAs are being replaced, but: {}",

@@ -58,6 +58,7 @@ pub use self::session::{Arrival, Command, NodeLink, Session};
 pub use self::site::{feed_targets, read_targets};
 pub use self::spec::{ActiveSpec, SpecContext};
 pub use self::view_freshness::ViewHints;
+pub use crate::rules::users::UserList;
 
 use self::background::Lanes;
 use self::endpoint::EndpointPublisher;
@@ -71,7 +72,7 @@ use crate::resources::endpoint_slice::Family;
 use crate::resources::expiry::{Expiry, Supplied};
 use crate::resources::view::merge_losses;
 use crate::status;
-use crate::tracker::{Impact, Refusals, Tracker};
+use crate::tracker::{Access, Impact, Refusals, Tracker};
 
 /// The state that the leader keeps for one cluster.
 #[derive(Clone, Debug, Default)]
@@ -292,6 +293,11 @@ impl Reconciler {
     /// The writes that the API server refuses. The driver reports those of background work.
     pub fn refusals(&mut self) -> &mut Refusals {
         &mut self.tracker.refusals
+    }
+
+    /// The state of the users' certificates and of the policies. The driver reports what it has found.
+    pub fn access(&mut self) -> &mut Access {
+        &mut self.tracker.access
     }
 
     /// Records that no certificate from before the revocation `request` is trusted any more.

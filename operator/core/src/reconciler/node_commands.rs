@@ -1,18 +1,20 @@
 //! Extracts from a plan the commands to send to each node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
+use standby_core::credentials::Credentials;
 use standby_core::{Epoch, NodeId, View};
 
 use super::feed::{self, FeedConfig};
 use super::round::Round;
 use crate::model::Action;
+use crate::resources::protection::lockdown_cause;
 use crate::resources::view::loss_summary;
 use crate::rules::damage;
 use crate::rules::relay::{followers_replace_relays, hosts_awaiting_relay, relays_with_fallback};
 use crate::rules::site::own_nodes;
-use crate::spec::users::Users;
+use crate::rules::users::{UserList, list_to_push};
+use crate::spec::validate::ValidatedCluster;
 use crate::tracker::Tracker;
 
 /// The commands that a plan has for the cluster's nodes.
@@ -40,8 +42,12 @@ pub struct NodeCommands {
     pub followers_replace_relays: bool,
     /// The addresses of the starved relays that may step aside.
     pub relays_with_fallback: Vec<String>,
-    /// The users that the primary must keep. Without a list, as while paused, it leaves them alone.
-    pub users: Option<Arc<Users>>,
+    /// The users that the primary must keep. Without a list, it leaves them alone.
+    pub users: Option<UserList>,
+    /// The valid credentials of those users, once they are known.
+    pub credentials: Option<Credentials>,
+    /// The policies that should restrict clients and do not, once they are known.
+    open_policies: Option<BTreeSet<String>>,
     /// The nodes that never take over, including those that are being removed and so have no part in the feed.
     never_promoted: BTreeSet<String>,
     /// The node that must step down, and in which epoch.
@@ -74,7 +80,7 @@ impl NodeCommands {
         let peers = nodes
             .filter_map(|(name, facts)| Some((name.clone(), facts.pod.as_ref()?.ip.clone()?)))
             .collect();
-        let users = observation.cluster.desired.users_to_apply();
+        let ledger = tracker.access.ledger();
         Some(Self {
             feed: feed::configs(round),
             scrub_requests: damage::scrub_requests(observation),
@@ -82,7 +88,9 @@ impl NodeCommands {
             hosts_without_relay: hosts_awaiting_relay(observation),
             followers_replace_relays: followers_replace_relays(observation),
             relays_with_fallback: relays_with_fallback(observation, tracker),
-            users: users.filter(|_| plan.withheld.is_none()).cloned(),
+            users: list_to_push(observation, ledger),
+            credentials: ledger.map(|ledger| ledger.credentials.clone()),
+            open_policies: tracker.access.open_policies.clone(),
             never_promoted: observation.replicas.keys().cloned().collect(),
             view,
             await_nodes,
@@ -98,6 +106,13 @@ impl NodeCommands {
     pub fn view_for(&self, name: &str) -> Option<&View> {
         let is_replica = self.never_promoted.contains(name);
         self.view.as_ref().filter(|_| !is_replica)
+    }
+
+    /// Whether the node `name` must refuse all clients, or `None` if that is not known yet.
+    #[must_use]
+    pub fn refuses_clients(&self, cluster: &ValidatedCluster, name: &str) -> Option<bool> {
+        let open = self.open_policies.as_ref()?;
+        Some(!open.is_empty() && lockdown_cause(cluster.for_node(name), open).is_some())
     }
 
     /// The commands for one node. `push` is the driver's encoding of this value's public fields.

@@ -4,6 +4,7 @@ use std::mem;
 use std::sync::Arc;
 
 use standby_api::StandbyView;
+use standby_api::names::ANNOTATION_PREFIX_ROTATE;
 use standby_api::reasons::{EventReason, Phase};
 use standby_core::{Micros, View, ViewChange};
 
@@ -19,7 +20,6 @@ use crate::model::{Aspect, Event, Moment, Observation, Recorded};
 use crate::plan::{Plan, plan};
 use crate::resources::endpoint_slice::Family;
 use crate::resources::view::{is_left_over, was_recorded_for};
-use crate::spec::validate::ValidatedCluster;
 use crate::tracker::{Impact, Writer};
 
 /// The input that a pass is waiting for.
@@ -207,6 +207,7 @@ impl Reconciler {
 
     fn on_observed(&mut self, mut observation: Observation, slices: &CachedSlices, moment: Moment) {
         let now = moment.now;
+        self.spec.note_open_pods(&observation);
         self.spec.infer_last_healthy(&mut observation);
         // The stored status tells a new leader too that a hibernation has begun.
         let has_begun = self.status.as_ref().is_some_and(|status| {
@@ -453,12 +454,23 @@ impl Reconciler {
         self.emit_spec_error();
         if self
             .spec
-            .specified()
-            .is_some_and(ValidatedCluster::lacks_cpu_request)
+            .cluster()
+            .is_some_and(|cluster| cluster.lacks_cpu_request())
         {
             let message = "spec.resources has no CPU request, so the nodes get almost no CPU on a busy host, \
                            and failovers take longer; set spec.resources.requests.cpu";
             self.emit_all([&Event::new(EventReason::NoCpuRequest, message)]);
+        }
+        let declarations = self
+            .spec
+            .specified()
+            .and_then(|spec| spec.declarations.as_ref());
+        if let Some(name) = declarations.and_then(|all| all.unknown_rotation.as_ref()) {
+            let message = format!(
+                "{ANNOTATION_PREFIX_ROTATE}{name}: spec.etcd.users has no user {name}, so no \
+                 certificate is replaced; correct or remove the annotation"
+            );
+            self.emit_all([&Event::new(EventReason::RequestRefused, message)]);
         }
         self.emit_all(&plan.events);
     }

@@ -24,6 +24,8 @@ pub(super) struct PodSpecs {
     unproved: BTreeMap<(Option<String>, String), HealthyPodSpec>,
     /// The cluster may move to the operator's node image.
     pub admitted: bool,
+    /// See [`PodHistory::has_open_pod`](crate::spec::validate::PodHistory::has_open_pod).
+    pub has_open_pod: bool,
 }
 
 /// The settings of the cluster itself, followed by those of its groups.
@@ -73,8 +75,12 @@ impl PodSpecs {
                 spec.pod.architecture.clone_from(&kept.architecture);
             }
             if let Some(trial) = self.trials.get(&spec.group) {
+                if let Some(healthy) = &trial.last_healthy {
+                    spec.pod.keep_resources_of(healthy);
+                }
                 spec.history = trial.history(spec);
             }
+            spec.history.has_open_pod = self.has_open_pod;
         };
         cluster.groups.iter_mut().for_each(apply_to);
         apply_to(cluster);

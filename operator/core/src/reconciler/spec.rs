@@ -9,7 +9,6 @@ use super::pod_specs::PodSpecs;
 use crate::assess::hibernation;
 use crate::model::{Action, Observation, Recorded, StartVerdict};
 use crate::plan::Plan;
-use crate::spec::requests::Requests;
 use crate::spec::sites::Role;
 use crate::spec::validate::{
     Invalid, InvalidCluster, Settings, ValidatedCluster, validate, validate_for_failover,
@@ -95,7 +94,7 @@ impl ActiveSpec {
         let validated = validate(resource, context.settings, id);
         match validated.and_then(|cluster| check_names(cluster, context)) {
             Ok(mut cluster) => {
-                cluster.certificates.revocation = requested_revocation(resource);
+                cluster.read_withdrawals(resource, true);
                 (self.error, self.partial) = (None, false);
                 if self.validated.as_ref() != Some(&cluster) {
                     self.validated = Some(cluster);
@@ -140,6 +139,16 @@ impl ActiveSpec {
     pub(super) fn set_admitted(&mut self, admitted: bool) {
         if self.pod_specs.admitted != admitted {
             self.pod_specs.admitted = admitted;
+            self.derive();
+        }
+    }
+
+    /// Notes whether any pod needs no credentials, so that the policy opens only after the last is gone.
+    pub(super) fn note_open_pods(&mut self, observation: &Observation) {
+        let mut pods = observation.all_nodes().flat_map(|(_, facts)| &facts.pod);
+        let has_open_pod = pods.any(|pod| pod.needs_no_credentials);
+        if self.pod_specs.has_open_pod != has_open_pod {
+            self.pod_specs.has_open_pod = has_open_pod;
             self.derive();
         }
     }
@@ -212,8 +221,12 @@ impl ActiveSpec {
             valid.protected |= resource.spec.deletion_protection;
             // The author of an invalid edit relies on `Retain` too, and a deletion cannot be undone.
             valid.storage.retain |= resource.spec.storage.deletion_policy == Deletion::Retain;
-            // Leaked certificates must be revoked without waiting for the user to fix the spec.
-            valid.certificates.revocation = requested_revocation(resource);
+            // Users that are missing from an unreadable spec have not been removed.
+            if self.undecodable && resource.spec.etcd.users.is_none() {
+                valid.read_revocation(resource);
+            } else {
+                valid.read_withdrawals(resource, false);
+            }
             if *valid != before {
                 self.derive();
             }
@@ -230,10 +243,6 @@ impl ActiveSpec {
     pub(super) fn suffices_for(&self, action: &Action, observation: &Observation) -> bool {
         !self.partial || (!self.undecodable && action.restarts_existing_node(observation))
     }
-}
-
-fn requested_revocation(resource: &StandbyCluster) -> Option<String> {
-    Requests::read(resource.metadata.annotations.as_ref()?).revoke_certificates
 }
 
 /// Group `eu` of cluster `db` would have the same pods and Service as a cluster named `db-eu`.

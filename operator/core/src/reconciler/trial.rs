@@ -55,6 +55,7 @@ impl Trial {
             trial,
             last_healthy,
             previous,
+            ..PodHistory::default()
         }
     }
 

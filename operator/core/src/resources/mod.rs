@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod ca_rotation;
+pub mod credentials;
 pub mod endpoint_slice;
 pub mod endpoints;
 pub mod expiry;
@@ -17,6 +18,7 @@ pub mod origin;
 pub mod pdb;
 pub mod pki;
 pub mod pod;
+pub mod protection;
 pub mod pvc;
 pub mod relay;
 pub mod secret;

@@ -11,6 +11,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use standby_api::{NetworkSource, names};
 
 use super::{limits, meta, service};
+use crate::spec::sites::network;
 use crate::spec::validate::ValidatedCluster;
 
 /// Builds the policy, unless the spec disables it. A group that never takes over has its own policy.
@@ -228,7 +229,7 @@ pub(super) fn operator(cluster: &ValidatedCluster) -> NetworkPolicyPeer {
 fn addresses(cidr: &str) -> NetworkPolicyPeer {
     NetworkPolicyPeer {
         ip_block: Some(IPBlock {
-            cidr: cidr.to_owned(),
+            cidr: network(cidr).unwrap_or_else(|| cidr.to_owned()),
             except: None,
         }),
         ..NetworkPolicyPeer::default()

@@ -21,7 +21,7 @@ use x509_parser::extensions::GeneralName;
 pub use self::subject::{Subject, extra_names};
 use super::limits;
 use super::secret_keys::{
-    KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,
+    KEY_CA, KEY_CA_NEXT, KEY_CA_NEXT_PRIVATE, KEY_CA_OLD, KEY_CA_OLD_SITE_SECRET, KEY_CERTIFICATE,
     KEY_PRIVATE, KEY_SITE_SECRETS,
 };
 
@@ -86,6 +86,20 @@ pub struct Issued {
     pub renew_at: Timestamp,
 }
 
+impl Issued {
+    /// The certificate in a Secret that needs no [`Renewal`].
+    #[must_use]
+    pub fn from_secret(secret: &Secret) -> Option<Self> {
+        let certificate_pem = secret_text(secret, KEY_CERTIFICATE)?;
+        Some(Self {
+            renew_at: parse_certificate(&certificate_pem)?.renew_at,
+            certificate_pem,
+            key_pem: secret_text(secret, KEY_PRIVATE)?,
+            ca_pem: secret_text(secret, KEY_CA)?,
+        })
+    }
+}
+
 /// Why a stored certificate must be replaced.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Renewal {
@@ -104,6 +118,12 @@ pub enum Renewal {
     /// Two thirds of the lifetime have passed.
     #[error("the certificate has been due for renewal since {0}")]
     Due(Timestamp),
+    /// The private key is another certificate's.
+    #[error("the key does not belong to the certificate")]
+    OtherKey,
+    /// The user's credential has been replaced.
+    #[error("the certificate has been withdrawn")]
+    Withdrawn,
     /// A required SAN is missing.
     #[error("the certificate lacks the SAN {0}")]
     Name(String),
@@ -217,6 +237,9 @@ impl Authority {
         let names = all_names(subject, extra_names);
         let mut params = CertificateParams::new(names).map_err(fail)?;
         params.distinguished_name = distinguished_name(&subject.common_name());
+        if let Some(unit) = subject.unit() {
+            (params.distinguished_name).push(DnType::OrganizationalUnitName, unit);
+        }
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = subject.usages();
         params.use_authority_key_identifier_extension = true;
@@ -251,7 +274,7 @@ impl Authority {
         extra_names: &[String],
         now: Timestamp,
     ) -> Option<Renewal> {
-        let keys @ [certificate, _, trusted] = subject.keys();
+        let keys @ [certificate, private_key, trusted] = subject.keys();
         for key in keys {
             if secret_text(secret, key).is_none() {
                 return Some(Renewal::Incomplete(key));
@@ -260,11 +283,18 @@ impl Authority {
         if secret_text(secret, trusted) != Some(self.bundle_pem()) {
             return Some(Renewal::OtherAuthority);
         }
-        let Some((from, renew_at, names)) =
-            secret_text(secret, certificate).and_then(|pem| parse_certificate(&pem))
+        let Some(parsed) = secret_text(secret, certificate).and_then(|pem| parse_certificate(&pem))
         else {
             return Some(Renewal::Unreadable);
         };
+        let key = secret_text(secret, private_key).and_then(|pem| KeyPair::from_pem(&pem).ok());
+        if key.is_none_or(|key| key.public_key_raw() != parsed.public_key) {
+            return Some(Renewal::OtherKey);
+        }
+        if parsed.unit != subject.unit() {
+            return Some(Renewal::Withdrawn);
+        }
+        let (from, renew_at, names) = (parsed.from, parsed.renew_at, parsed.names);
         let wanted = all_names(subject, extra_names);
         if let Some(name) = wanted.iter().find(|name| !names.contains(name)) {
             return Some(Renewal::Name(name.clone()));
@@ -381,8 +411,19 @@ pub(super) fn renewal_time(from: Timestamp, until: Timestamp) -> Timestamp {
     from + SignedDuration::from_secs(seconds)
 }
 
-/// Parses a certificate's start of validity, renewal time, DNS names and IP addresses.
-fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
+/// The fields of a certificate that decide on its renewal.
+struct Parsed {
+    /// The start of its validity.
+    from: Timestamp,
+    renew_at: Timestamp,
+    /// Its DNS names and IP addresses.
+    names: Vec<String>,
+    /// Its organizational unit.
+    unit: Option<String>,
+    public_key: Vec<u8>,
+}
+
+fn parse_certificate(pem: &str) -> Option<Parsed> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(pem.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
     let validity = certificate.validity();
@@ -404,7 +445,14 @@ fn parse_certificate(pem: &str) -> Option<(Timestamp, Timestamp, Vec<String>)> {
         .collect();
     let from = at(validity.not_before)?;
     let until = at(validity.not_after)?;
-    Some((from, renewal_time(from, until), names))
+    let unit = certificate.subject().iter_organizational_unit().next();
+    Some(Parsed {
+        from,
+        renew_at: renewal_time(from, until),
+        names,
+        unit: unit.and_then(|unit| unit.as_str().ok()).map(str::to_owned),
+        public_key: certificate.public_key().subject_public_key.data.to_vec(),
+    })
 }
 
 #[cfg(test)]

@@ -46,6 +46,12 @@ pub fn pod(cluster: &ValidatedCluster, name: &str) -> Pod {
     let mut annotations = without_mesh(&given.labels, &given.annotations, &MESH_ANNOTATIONS);
     annotations.extend(given.annotations.clone());
     annotations.insert(names::ANNOTATION_BUILT_FROM.to_owned(), built_from(cluster));
+    if !cluster.authenticates_clients() {
+        annotations.insert(
+            names::ANNOTATION_NO_CREDENTIALS.to_owned(),
+            "true".to_owned(),
+        );
+    }
     let mut metadata = meta::owned(cluster, name.to_owned(), labels);
     metadata.annotations = Some(annotations);
     let mut spec = spec(cluster, name);

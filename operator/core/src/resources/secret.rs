@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
-use standby_api::names;
+use standby_api::{Metadata, names};
 
 use super::meta;
 use super::pki::{Authority, Issued};
+use super::pod::short_hash;
 pub use super::secret_keys::{KEY_CA, KEY_CERTIFICATE, KEY_FEED_CA, KEY_PRIVATE};
 use super::secret_keys::{KEY_FEED_CERTIFICATE, KEY_FEED_PRIVATE, KEY_SITE_SECRETS};
+use crate::spec::users::UserSecret;
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the Secret that holds the cluster's CA with its key; only the operator reads it.
@@ -28,12 +30,6 @@ pub fn feed_authority_name(cluster: &str) -> String {
 #[must_use]
 pub fn client_name(cluster: &str) -> String {
     format!("{cluster}-client-tls")
-}
-
-/// The name of a declared user's Secret.
-#[must_use]
-pub fn user_name(cluster: &str, user: &str) -> String {
-    format!("{cluster}-user-{user}")
 }
 
 /// The name of the Secret that the operator authenticates to nodes with.
@@ -131,6 +127,41 @@ pub fn leaf(cluster: &ValidatedCluster, name: String, issued: &Issued) -> Secret
         issued.renew_at.to_string(),
     )]));
     secret
+}
+
+/// A declared user's Secret.
+#[must_use]
+pub fn user(cluster: &ValidatedCluster, wanted: &UserSecret, issued: &Issued) -> Secret {
+    let mut secret = leaf(cluster, wanted.name.clone(), issued);
+    let Metadata {
+        labels,
+        annotations,
+    } = wanted.metadata.clone();
+    let metadata = &mut secret.metadata;
+    metadata.labels.get_or_insert_default().extend(labels);
+    let all = metadata.annotations.get_or_insert_default();
+    all.extend(annotations);
+    all.extend(built_from(wanted).map(|hash| (names::ANNOTATION_BUILT_FROM.to_owned(), hash)));
+    secret
+}
+
+/// The hash of a user's labels and annotations, which shows that some have left the spec.
+fn built_from(wanted: &UserSecret) -> Option<String> {
+    (wanted.metadata != Metadata::default()).then(|| short_hash(&wanted.metadata))
+}
+
+/// Whether the `stored` Secret of a user has the labels and annotations of `wanted`.
+#[must_use]
+pub fn has_user_metadata(stored: &Secret, wanted: &UserSecret) -> bool {
+    let (labels, annotations) = (&stored.metadata.labels, &stored.metadata.annotations);
+    let includes = |all: &Option<BTreeMap<String, String>>, some: &BTreeMap<String, String>| {
+        let mut some = some.iter();
+        some.all(|(key, value)| all.as_ref().and_then(|all| all.get(key)) == Some(value))
+    };
+    let hash = (annotations.as_ref()).and_then(|all| all.get(names::ANNOTATION_BUILT_FROM));
+    hash == built_from(wanted).as_ref()
+        && includes(labels, &wanted.metadata.labels)
+        && includes(annotations, &wanted.metadata.annotations)
 }
 
 fn secret(cluster: &ValidatedCluster, name: String, data: &[(&str, &str)]) -> Secret {

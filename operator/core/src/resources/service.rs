@@ -3,10 +3,11 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use standby_api::{Interface, ServiceTemplate, addresses};
+use standby_api::{Interface, ServiceTemplate, ServiceType, addresses};
 use standby_core::route;
 
 use super::meta;
+use crate::spec::sites::network;
 use crate::spec::validate::ValidatedCluster;
 
 /// The name of the client port in `Service`s and `EndpointSlice`s; the two must agree.
@@ -59,7 +60,7 @@ pub fn service(cluster: &ValidatedCluster, access: Access) -> Service {
         Access::Read => cluster.services.read.clone(),
     };
     let name = name(&cluster.prefix(), access);
-    from_template(cluster, name, template.unwrap_or_default(), port, port)
+    for_clients(cluster, name, template.unwrap_or_default(), port, port)
 }
 
 /// The Service `NAME-ha`, if the interface forwards. It has the usual client port.
@@ -71,7 +72,7 @@ pub fn forwarding(cluster: &ValidatedCluster) -> Option<Service> {
     let name = addresses::forwarding_service_name(&cluster.name);
     let template = cluster.services.high_availability.clone();
     let template = template.unwrap_or_default();
-    Some(from_template(cluster, name, template, port, target_port))
+    Some(for_clients(cluster, name, template, port, target_port))
 }
 
 /// The Service `NAME-nodes`. It is headless, so it takes no address and no work from kube-proxy.
@@ -124,6 +125,28 @@ pub(super) fn tcp_port(name: &str, port: u16, target_port: u16) -> ServicePort {
     }
 }
 
+/// A Service that clients may reach from outside Kubernetes. If they need no credentials, the
+/// `NetworkPolicy` must see their own addresses, which a host that forwards them would replace with its
+/// own. A load balancer may do the same, so it has to restrict them itself.
+fn for_clients(
+    cluster: &ValidatedCluster,
+    name: String,
+    mut template: ServiceTemplate,
+    port: u16,
+    target_port: u16,
+) -> Service {
+    let is_exposed = template.type_ != ServiceType::ClusterIp && cluster.any_pod_relies_on_policy();
+    let ranges = &mut template.load_balancer_source_ranges;
+    if is_exposed && template.type_ == ServiceType::LoadBalancer && ranges.is_empty() {
+        let sources = cluster.client_sources().into_iter();
+        ranges.extend(sources.filter_map(|source| source.cidr));
+    }
+    let mut service = from_template(cluster, name, template, port, target_port);
+    let spec = service.spec.get_or_insert_default();
+    spec.external_traffic_policy = is_exposed.then(|| "Local".to_owned());
+    service
+}
+
 pub(super) fn from_template(
     cluster: &ValidatedCluster,
     name: String,
@@ -135,7 +158,8 @@ pub(super) fn from_template(
     labels.extend(meta::labels(cluster));
     let mut metadata = meta::owned(cluster, name, labels);
     metadata.annotations = Some(template.annotations).filter(|all| !all.is_empty());
-    let source_ranges = template.load_balancer_source_ranges;
+    let source_ranges = template.load_balancer_source_ranges.into_iter();
+    let source_ranges = Vec::from_iter(source_ranges.map(|block| network(&block).unwrap_or(block)));
     Service {
         metadata,
         spec: Some(ServiceSpec {

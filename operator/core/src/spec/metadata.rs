@@ -49,32 +49,36 @@ pub(super) fn check_reserved(
     errors.extend(reserved.map(|key| Invalid::reserved(field, key)));
 }
 
-/// The valid entries of `spec.inheritedMetadata`. The API server would refuse every object that has a
-/// malformed one.
+/// The valid entries of `spec.inheritedMetadata`.
 pub(super) fn inherited(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> Metadata {
-    let mut accept = |field: &str, key: &String, label_value: &str| {
-        let (prefix, name) = key.split_once('/').unzip();
-        let problem = if !prefix.is_none_or(is_dns_name) || !is_name(name.unwrap_or(key)) {
-            format!("has the key {key:?}, which must be an optional DOMAIN/ and {NAME_FORM}")
-        } else if !label_value.is_empty() && !is_name(label_value) {
-            format!("has the value {label_value:?}, which must be {NAME_FORM}")
-        } else if is_inheritable(key) {
-            return true;
-        } else {
-            errors.push(Invalid::reserved(field, key));
-            return false;
-        };
-        errors.push(Invalid::field(field, problem));
-        false
+    let given = *spec.inherited_metadata.clone().unwrap_or_default();
+    additional("spec.inheritedMetadata", given, errors)
+}
+
+/// The valid entries of the metadata at `field`.
+pub(super) fn additional(field: &str, mut given: Metadata, errors: &mut Vec<Invalid>) -> Metadata {
+    let mut accept = |kind: &str, key: &String, label_value: &str| {
+        let field = format!("{field}.{kind}");
+        let reserved = || (!is_inheritable(key)).then(|| Invalid::reserved(&field, key));
+        let error = malformed(&field, key, label_value).or_else(reserved);
+        error.map(|error| errors.push(error)).is_none()
     };
-    let mut given = *spec.inherited_metadata.clone().unwrap_or_default();
-    let Metadata {
-        labels,
-        annotations,
-    } = &mut given;
-    labels.retain(|key, value| accept("spec.inheritedMetadata.labels", key, value));
-    annotations.retain(|key, _| accept("spec.inheritedMetadata.annotations", key, ""));
+    (given.labels).retain(|key, value| accept("labels", key, value));
+    (given.annotations).retain(|key, _| accept("annotations", key, ""));
     given
+}
+
+/// What is wrong with a label at `field`. The API server refuses every object that has a malformed one.
+pub(super) fn malformed(field: &str, key: &str, value: &str) -> Option<Invalid> {
+    let (prefix, name) = key.split_once('/').unzip();
+    let problem = if !prefix.is_none_or(is_dns_name) || !is_name(name.unwrap_or(key)) {
+        format!("has the key {key:?}, which must be an optional DOMAIN/ and {NAME_FORM}")
+    } else if !value.is_empty() && !is_name(value) {
+        format!("has the value {value:?}, which must be {NAME_FORM}")
+    } else {
+        return None;
+    };
+    Some(Invalid::field(field, problem))
 }
 
 fn is_name(name: &str) -> bool {

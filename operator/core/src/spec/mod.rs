@@ -22,5 +22,6 @@ pub mod sites;
 pub mod users;
 pub mod validate;
 mod validated;
+pub mod withdrawals;
 
 pub(crate) use standby_api::quantity;

@@ -14,7 +14,7 @@ use super::interface::{self, InterfaceOptions};
 use super::invalid::{Invalid, check_memory_limit, is_unusable_memory_limit};
 use super::metadata::check_reserved;
 use super::pod_template::{self, PodTemplate};
-use super::requirements::{requests_above_limits, requirements};
+use super::requirements::{completed, requests_above_limits, requirements};
 use super::scheduling::{self, Scheduling};
 use super::validated::{Settings, ValidatedStorage};
 
@@ -44,6 +44,9 @@ pub struct PodSettings {
     pub(crate) pod_template: Option<Value>,
     pub(crate) etcd: EtcdOptions,
     pub(crate) zeo: Option<ZeoOptions>,
+    /// `resources` as the spec names them.
+    #[serde(skip)]
+    pub(crate) named_resources: Resources,
     /// The node image.
     #[serde(skip)]
     pub image: String,
@@ -72,6 +75,8 @@ impl PodSettings {
         let mut pod = Self::deserialize(json!(spec)).expect("the fields have the spec's types");
         pod.tls.extra_names.clear();
         pod.etcd.users = None;
+        pod.named_resources = spec.resources.clone();
+        pod.resources = completed(pod.resources);
         (pod.image, pod.architecture) = match &spec.image {
             Some(image) => (image.clone(), None),
             None => (
@@ -91,6 +96,15 @@ impl PodSettings {
         // The quota did fit the volumes, although `storage.size` may have been lowered since.
         pod.check(interface, None, &mut errors);
         errors.is_empty().then_some(pod)
+    }
+
+    /// Leaves `resources` as they are named, if nodes have become `healthy` with just those. Such nodes may
+    /// not fit the default limit, nor their hosts the default requests.
+    pub(crate) fn keep_resources_of(&mut self, healthy: &HealthyPodSpec) {
+        let proved = Resources::deserialize(&healthy.spec["resources"]);
+        if proved.is_ok_and(|proved| proved == self.named_resources) {
+            self.resources.clone_from(&self.named_resources);
+        }
     }
 
     /// The entry for `status.rollout`, which omits empty fields.

@@ -5,15 +5,47 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::core::v1::ResourceRequirements;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 
+use standby_api::Resources;
+
 use super::quantity::thousandths;
 
-pub(crate) fn requirements(resources: standby_api::Resources) -> ResourceRequirements {
+pub(crate) fn requirements(resources: Resources) -> ResourceRequirements {
     let non_empty = |map: BTreeMap<String, Quantity>| (!map.is_empty()).then_some(map);
     ResourceRequirements {
         requests: non_empty(resources.requests),
         limits: non_empty(resources.limits),
         ..ResourceRequirements::default()
     }
+}
+
+/// The resources of a node with the amounts that `given` does not name. Kubernetes itself takes a missing
+/// request from the limit. Only `{}` asks for no memory limit.
+pub(super) fn completed(mut given: Resources) -> Resources {
+    if given == Resources::default() {
+        return given;
+    }
+    let default = Resources::of_node();
+    let Resources { requests, limits } = &mut given;
+    for (name, default_request) in default.requests {
+        let default_limit = default.limits.get(&name);
+        if !limits.contains_key(&name) {
+            requests
+                .entry(name.clone())
+                .or_insert(default_request.clone());
+            limits.extend(default_limit.map(|limit| (name.clone(), limit.clone())));
+        }
+        // The API server stores the default, so a patch of one amount leaves the other in the spec.
+        if let (Some(request), Some(limit)) = (requests.get_mut(&name), limits.get_mut(&name))
+            && thousandths(request) > thousandths(limit)
+        {
+            if *request == default_request {
+                request.clone_from(limit);
+            } else if Some(&*limit) == default_limit {
+                limit.clone_from(request);
+            }
+        }
+    }
+    given
 }
 
 /// The name, request and limit of each resource for which the API server would refuse the pod.

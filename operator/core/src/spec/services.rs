@@ -1,9 +1,11 @@
 //! Validates the Services, and decides which clients may reach them.
 
-use standby_api::{Client, Interface, NetworkSource, ServiceOptions, StandbyClusterSpec};
+use standby_api::{
+    Client, Interface, NetworkSource, ServiceOptions, ServiceType, StandbyClusterSpec,
+};
 
 use super::invalid::Invalid;
-use super::metadata::check_reserved;
+use super::metadata::{check_reserved, malformed};
 use super::sites::is_cidr;
 use super::validated::ValidatedCluster;
 
@@ -15,8 +17,7 @@ impl ValidatedCluster {
         let Some(policy) = &self.network_policy else {
             return Vec::new();
         };
-        let mut specs = self.specs_in_use();
-        if !policy.clients_from.is_empty() || specs.all(Self::authenticates_clients) {
+        if !policy.clients_from.is_empty() || !self.any_pod_relies_on_policy() {
             return policy.clients_from.clone();
         }
         let own_namespace = NetworkSource::default();
@@ -29,7 +30,20 @@ impl ValidatedCluster {
         earlier.into_iter().flatten().map(Box::as_ref).chain([self])
     }
 
-    fn authenticates_clients(&self) -> bool {
+    /// Whether only the `NetworkPolicy` keeps clients from the pods of this spec.
+    #[must_use]
+    pub fn relies_on_policy(&self) -> bool {
+        self.network_policy.is_some() && !self.authenticates_clients()
+    }
+
+    /// Whether that holds for any pod that runs, or is to.
+    #[must_use]
+    pub fn any_pod_relies_on_policy(&self) -> bool {
+        let has_open_pod = self.network_policy.is_some() && self.history.has_open_pod;
+        has_open_pod || self.specs_in_use().any(Self::relies_on_policy)
+    }
+
+    pub(crate) fn authenticates_clients(&self) -> bool {
         self.pod.tls.client == Client::Mutual || self.pod.interface_options.root_password.is_some()
     }
 }
@@ -44,9 +58,22 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
             spec.interface,
         ));
     }
-    let sources = spec.network_policy.clients_from.iter();
-    let blocks = sources.filter_map(|source| source.cidr.as_ref());
-    check_cidrs(errors, "spec.networkPolicy.clientsFrom[].cidr", blocks);
+    let sources = || spec.network_policy.clients_from.iter();
+    let blocks = || sources().filter_map(|source| source.cidr.as_ref());
+    check_cidrs(errors, "spec.networkPolicy.clientsFrom[].cidr", blocks());
+    for source in sources() {
+        for (kind, labels) in [
+            ("namespaceLabels", &source.namespace_labels),
+            ("podLabels", &source.pod_labels),
+        ] {
+            let field = format!("spec.networkPolicy.clientsFrom[].{kind}");
+            errors.extend((labels.iter()).filter_map(|(key, value)| malformed(&field, key, value)));
+        }
+    }
+    let needs_blocks = spec.tls.client != Client::Mutual
+        && spec.etcd.auth.is_none()
+        && spec.network_policy.enabled
+        && blocks().next().is_none();
     for (name, template) in [
         ("readWrite", &given.read_write),
         ("readOnly", &given.read_only),
@@ -58,6 +85,13 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
         check_reserved(errors, &field, &template.labels);
         let field = format!("spec.services.{name}.loadBalancerSourceRanges");
         check_cidrs(errors, &field, template.load_balancer_source_ranges.iter());
+        let is_unrestricted = template.type_ == ServiceType::LoadBalancer
+            && template.load_balancer_source_ranges.is_empty();
+        if needs_blocks && is_unrestricted {
+            let problem = "or a cidr in spec.networkPolicy.clientsFrom must restrict the load balancer, \
+                           because clients need no credentials";
+            errors.push(Invalid::field(field, problem));
+        }
     }
     given.clone()
 }

@@ -115,13 +115,22 @@ pub(super) fn check(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
 }
 
 pub(super) fn is_cidr(text: &str) -> bool {
-    let Some((address, length)) = text.split_once('/') else {
-        return false;
+    network(text).is_some()
+}
+
+/// The CIDR block `text` without host bits, which `ip addr` prints and Kubernetes 1.36 refuses.
+pub(crate) fn network(text: &str) -> Option<String> {
+    let (address, length) = text.split_once('/')?;
+    let length: u32 = length.parse().ok()?;
+    let first = match address.parse().ok()? {
+        IpAddr::V4(address) => {
+            let mask = u32::MAX.unbounded_shl(u32::BITS.checked_sub(length)?);
+            IpAddr::V4((address.to_bits() & mask).into())
+        }
+        IpAddr::V6(address) => {
+            let mask = u128::MAX.unbounded_shl(u128::BITS.checked_sub(length)?);
+            IpAddr::V6((address.to_bits() & mask).into())
+        }
     };
-    let length_max = match address.parse() {
-        Ok(IpAddr::V4(_)) => 32,
-        Ok(IpAddr::V6(_)) => 128,
-        Err(_) => return false,
-    };
-    length.parse::<u8>().is_ok_and(|bits| bits <= length_max)
+    Some(format!("{first}/{length}"))
 }

@@ -85,8 +85,6 @@ pub fn validate_for_failover(
     }
     // The default policy requests no optional switchovers.
     partial.policy = Policy::default();
-    // No user may gain or lose access by an invalid list.
-    partial.users = None;
     partial.groups = validator.groups(cluster, settings, &partial.id);
     Some(partial)
 }
@@ -135,7 +133,8 @@ impl Validator {
             services: services::validate(spec, &mut self.0),
             relay: (spec.relay.as_ref()).map(|given| relay::validate(given, spec, &mut self.0)),
             backups: backup::validate(&name, spec, &mut self.0),
-            users: users::validate(spec, &mut self.0),
+            users: users::validate(&name, spec, &mut self.0),
+            declarations: None,
             name,
             namespace: self.present("metadata.namespace", meta.namespace.clone()),
             id: adopted.unwrap_or_else(|| ClusterId(shared_id.unwrap_or(&uid).clone())),

@@ -20,7 +20,8 @@ use super::policy::Policy;
 use super::relay::Relay;
 use super::scrub::ScrubSettings;
 use super::sites::Sites;
-use super::users::Users;
+use super::users::{UserSecret, Users};
+use super::withdrawals::Declarations;
 
 /// The operator settings that affect generated objects.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -54,6 +55,8 @@ pub struct PodHistory {
     pub last_healthy: Option<Box<ValidatedCluster>>,
     /// The spec before the last healthy one, until the rolling update is over.
     pub previous: Option<Box<ValidatedCluster>>,
+    /// Some pod needs no credentials. Its spec may be none of these, if the user has taken that back.
+    pub has_open_pod: bool,
 }
 
 /// Where the trial of the current pod spec stands. `reconciler/trial.rs` has the transitions.
@@ -160,6 +163,8 @@ pub struct ValidatedCluster {
     pub certificates: Certificates,
     /// `spec.etcd.users`, if that is set.
     pub users: Option<Arc<Users>>,
+    /// The users of the latest spec, which may be a later one. `None` with ZEO, or if no spec was readable.
+    pub declarations: Option<Arc<Declarations>>,
     /// The labels and annotations of every object. They are not part of the pod hash.
     pub inherited: Metadata,
     /// The type, metadata and routing of the Services.
@@ -183,8 +188,8 @@ pub struct ValidatedCluster {
 }
 
 impl ValidatedCluster {
-    /// Whether `resources` replaces the default requests without naming CPU. Kubernetes takes a missing
-    /// request from the limit.
+    /// Whether the pods have kept `resources` that name no CPU. Kubernetes takes a missing request from
+    /// the limit.
     #[must_use]
     pub fn lacks_cpu_request(&self) -> bool {
         let Resources { requests, limits } = &self.pod.resources;
@@ -199,10 +204,10 @@ impl ValidatedCluster {
         self.interface.profile()
     }
 
-    /// The names of the declared users.
-    pub fn user_names(&self) -> impl Iterator<Item = &str> {
-        let users = self.users.iter().flat_map(|users| &users.list);
-        users.map(|user| user.name.as_str())
+    /// The Secrets of the declared users.
+    #[must_use]
+    pub fn user_secrets(&self) -> &[UserSecret] {
+        self.users.as_ref().map_or(&[], |users| &users.secrets)
     }
 
     /// The replica group with this name.

@@ -117,6 +117,7 @@ pub(crate) fn build(
         selector: Some(format!("{}={}", names::LABEL_CLUSTER, cluster.name)),
         nodes,
         replica_groups: groups::rows(inputs),
+        users: users::rows(inputs),
         hosts_without_relay: relay::hosts_without_relay(observation),
         site: site::status(inputs),
         failovers: failovers::rows(inputs),
@@ -154,7 +155,7 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     problems.list.extend(inputs.planned(Aspect::Damage));
     problems.list.extend(nodes::slow(inputs));
     problems.list.extend(drift::differences(inputs));
-    problems.list.extend(users::difference(inputs));
+    problems.list.extend(users::problems(inputs));
     // These are the least urgent problems of their conditions.
     let minor = [ConditionReason::Repairing, ConditionReason::ReplicaSlow];
     (problems.list).sort_by_key(|problem| minor.contains(&problem.reason));

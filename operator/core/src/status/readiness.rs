@@ -239,6 +239,8 @@ fn replica_ready(own: &GroupPlan, serving: usize) -> State {
 fn with_obstacle(inputs: Inputs<'_>, state: State, impact: Impact) -> State {
     if !state.works {
         state
+    } else if let Some(message) = &inputs.tracker.access.lockdown {
+        State::fails(Reason::ObjectRefused, message)
     } else if let Some(message) = refusals::with_impact(inputs, impact) {
         State::fails(Reason::ObjectRefused, message)
     } else if let Some(message) = inputs.tracker.certificates.expired(impact) {

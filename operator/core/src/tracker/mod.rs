@@ -1,6 +1,7 @@
 //! In-memory state that the planner carries from one reconcile to the next. It is lost when another
 //! operator takes over, which costs time or status detail but never safety.
 
+mod access;
 mod blocked_rollout;
 mod bypassed_hosts;
 mod certificates;
@@ -23,6 +24,7 @@ use standby_api::reasons::{Fault, Phase};
 use standby_api::{CommittedStatus, FailoverStatus, StandbyClusterStatus};
 use standby_core::{Epoch, Index, Micros, NodeId, View};
 
+pub use self::access::Access;
 pub(crate) use self::blocked_rollout::BlockedRollout;
 use self::bypassed_hosts::BypassedHosts;
 use self::certificates::Certificates;
@@ -102,6 +104,7 @@ pub struct Tracker {
     pub(crate) unplaced: BTreeMap<String, String>,
     /// Set while a cluster that should take writes takes none.
     pub(crate) outage: Option<Outage>,
+    pub(crate) access: Access,
     pub(crate) bypassed_hosts: BypassedHosts,
     pub(crate) certificates: Certificates,
     pub(crate) committed: Committed,
@@ -119,6 +122,7 @@ impl Tracker {
     /// Updates the tracker from an observation. Call this before every [`plan`](crate::plan::plan).
     pub fn observe(&mut self, observation: &Observation, now: Micros) {
         self.observe_adopted_views(observation);
+        self.access.observe(observation);
         self.forwarders.observe(observation);
         self.trials.observe(observation, now);
         self.refusals

@@ -49,7 +49,7 @@ fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
             &[SAFE]
         }
         Reason::NodesNotHealthy => &[READY, STALLED],
-        Reason::Paused | Reason::TooFewStandbys | Reason::UsersNotApplied => &[READY],
+        Reason::Paused | Reason::TooFewStandbys | Reason::UsersNotApplied | Reason::AwaitingUserSecrets => &[READY],
         Reason::ClusterIsReady
         | Reason::AcceptsWrites
         | Reason::CanFailOver

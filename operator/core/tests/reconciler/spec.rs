@@ -110,29 +110,6 @@ fn new_resource_with_the_same_name_starts_from_scratch() {
 }
 
 #[test]
-fn resources_without_cpu_cause_one_warning() {
-    for (resources, warnings) in [
-        (json!({}), 0),
-        (json!({"limits": {"memory": "1Gi"}}), 1),
-        (json!({"limits": {"memory": "1Gi", "cpu": "2"}}), 0),
-        (
-            json!({"limits": {"memory": "1Gi"}, "requests": {"cpu": "500m"}}),
-            0,
-        ),
-    ] {
-        let mut driver = Driver::steady();
-        let mut spec = valid_spec();
-        spec["resources"] = resources;
-        driver.load(&resource("c0ffee", &spec), None);
-        let is_warning = |effect: &Effect| matches!(effect, Effect::Emit(event) if event.reason == EventReason::NoCpuRequest);
-        for expected in [warnings, 0] {
-            driver.start();
-            assert_eq!(driver.count(is_warning), expected, "{spec}");
-        }
-    }
-}
-
-#[test]
 fn a_deleted_predecessors_view_is_not_taken_for_the_clusters_own() {
     let predecessor = Driver::new();
     let cluster = predecessor.operator.reconciler.spec().cluster().unwrap();

@@ -13,6 +13,7 @@ mod lost_volumes;
 mod outages;
 mod protection;
 mod rebuilds;
+mod resources;
 mod rollouts;
 mod scenarios;
 mod shared_hosts;

@@ -144,6 +144,26 @@ fn users_that_cannot_work_are_refused() {
         (json!([{ "name": "client.standby.dev" }]), "DNS labels"),
         (json!([{ "name": "eu-1-tls" }]), "do not end in -tls"),
         (json!([{ "name": "a", "read": [""] }]), "an empty prefix"),
+        (
+            json!([{ "name": "a", "read": ["/a/*"] }]),
+            "* is no wildcard",
+        ),
+        (
+            json!([{ "name": "a", "secret": { "name": "db-ca" } }]),
+            "for no other Secret",
+        ),
+        (
+            json!([{ "name": "a", "secret": { "name": "db-eu-2-tls" } }]),
+            "for no other Secret",
+        ),
+        (
+            json!([a, { "name": "b", "secret": { "name": "db-user-a" } }]),
+            "gives a and b the Secret",
+        ),
+        (
+            json!([{ "name": "a", "secret": { "labels": { "app": "a/b" } } }]),
+            "users[a].secret.labels",
+        ),
         (json!([large]), "at most 24576 bytes"),
     ] {
         assert_refused(&json!({ "etcd": { "users": users } }), expected);

@@ -1,5 +1,6 @@
 //! Tests of the Kubernetes objects that the operator builds for a cluster.
 
+mod access;
 mod default_deny;
 mod etcd;
 mod groups;

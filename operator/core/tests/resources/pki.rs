@@ -4,6 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ManagedFieldsEntry, Time};
 use serde_json::{Value, json};
+use standby_core::credentials::Credential;
 use standby_operator_core::resources::ca_rotation::{self, Step};
 use standby_operator_core::resources::pki::{Authority, Issued, Renewal, Subject};
 use standby_operator_core::resources::secret;
@@ -490,7 +491,7 @@ fn keys_are_p_256() {
 
 #[test]
 fn a_users_name_is_its_common_name_but_no_dns_name() {
-    let (authority, subject) = (authority(), Subject::User("db-1"));
+    let (authority, subject) = (authority(), Subject::User("db-1", Credential::default()));
     let issued = authority.issue(&subject, now()).expect("issue");
     let der = der(&issued.certificate_pem);
     let (_, certificate) = X509Certificate::from_der(&der).expect("a certificate");
@@ -498,8 +499,28 @@ fn a_users_name_is_its_common_name_but_no_dns_name() {
     assert_eq!(name.expect("a common name").as_str(), Ok("db-1"));
     assert_eq!(subject.names(), ["db-1.user.standby.dev"]);
 
-    let stored = secret::leaf(&cluster(), secret::user_name("db", "db-1"), &issued);
+    let stored = secret::leaf(&cluster(), "db-user-db-1".into(), &issued);
     assert_eq!(authority.renewal(&stored, &subject, now()), None);
     let later = authority.renewal(&stored, &subject, now() + days(800));
     assert!(matches!(later, Some(Renewal::Due(_))), "{later:?}");
+}
+
+#[test]
+fn a_certificate_is_replaced_with_its_credential_or_a_foreign_key() {
+    let authority = authority();
+    let subjects = [0, 1, 2].map(|serial| Subject::User("shop", Credential { serial, nonce: 0 }));
+    for (at, subject) in subjects.iter().enumerate() {
+        let mut issued = authority.issue(subject, now()).expect("issue");
+        let stored = secret::leaf(&cluster(), "shop".into(), &issued);
+        for (other, wanted) in subjects.iter().enumerate() {
+            let expected = (other != at).then_some(Renewal::Withdrawn);
+            assert_eq!(authority.renewal(&stored, wanted, now()), expected);
+        }
+        issued.key_pem = authority.issue(subject, now()).expect("issue").key_pem;
+        let stored = secret::leaf(&cluster(), "shop".into(), &issued);
+        assert_eq!(
+            authority.renewal(&stored, subject, now()),
+            Some(Renewal::OtherKey)
+        );
+    }
 }

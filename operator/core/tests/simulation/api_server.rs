@@ -144,6 +144,7 @@ impl Sim {
 
     fn run_background(&mut self, round: &Round, actions: Vec<PlannedAction>) {
         let moment = self.operator.moment();
+        self.apply_access(round);
         if self.backups.pods.keys().any(|task| is_for_start(*task)) {
             self.backups.stored.clone_from(&self.resource.status);
         }
@@ -342,6 +343,9 @@ impl Sim {
         let pod = self.build_pod(node, revision);
         if self.refused.contains(&pod.image) {
             return Err(REFUSAL.to_owned());
+        }
+        if let Some(why) = self.missing_policy(self.spec().for_node(node).at(revision)) {
+            return Err(why);
         }
         self.quota_refusal(&pod).map_or(Ok(pod), Err)
     }

@@ -18,6 +18,7 @@
 //! Nothing here is random or concurrent, and a simulation can be cloned to explore several futures. Real nodes,
 //! lagging caches and lost messages are the subject of `operator/sim`.
 
+mod access;
 mod api_server;
 mod capacity;
 mod feed;
@@ -35,13 +36,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Pod as TaskObject;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde_json::Value;
 use standby_api::reasons::Phase;
 use standby_api::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
+use standby_core::credentials::Credential;
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
-use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};
+use standby_operator_core::model::{BackupFacts, Event, Ledger, NodeReport, RelayHosts};
 use standby_operator_core::observe::FirstSeen;
 use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
@@ -104,6 +107,12 @@ pub struct Sim {
     pub first_seen: Option<FirstSeen>,
     /// The status of the relay's `DaemonSet`.
     pub relay_hosts: Option<RelayHosts>,
+    /// The `NetworkPolicy`s, by their name. They are kept only while any clients need no credentials.
+    pub policies: BTreeMap<String, NetworkPolicy>,
+    /// The ledger of the users' credentials, as it is stored.
+    pub ledger: Ledger,
+    /// The credential in each user's Secret.
+    pub user_secrets: BTreeMap<String, Credential>,
     /// The source of UIDs, volume IDs and run numbers.
     pub counter: u32,
 
@@ -115,6 +124,8 @@ pub struct Sim {
     pub refused_specs: BTreeSet<String>,
     /// The Secrets and `ConfigMap`s that do not exist. A pod that mounts one stays in `ContainerCreating`.
     pub missing_secrets: BTreeSet<String>,
+    /// Whether the API server refuses to write a `NetworkPolicy`.
+    pub refuses_policies: bool,
     /// The storage classes that do not exist.
     pub missing_classes: BTreeSet<String>,
     /// The nodes that the operator cannot reach.
@@ -228,11 +239,15 @@ impl Sim {
             task_pods: BTreeMap::new(),
             first_seen: None,
             relay_hosts: None,
+            policies: BTreeMap::new(),
+            ledger: Ledger::default(),
+            user_secrets: BTreeMap::new(),
             counter: 0,
             broken: BTreeSet::new(),
             refused: BTreeSet::new(),
             refused_specs: BTreeSet::new(),
             missing_secrets: BTreeSet::new(),
+            refuses_policies: false,
             missing_classes: ["missing".to_owned()].into(),
             partitioned: BTreeSet::new(),
             isolated: BTreeSet::new(),

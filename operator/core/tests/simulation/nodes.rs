@@ -151,7 +151,9 @@ impl Sim {
             if self.partitioned.contains(&name) || own.push.is_none() {
                 continue;
             }
+            let refuses_clients = commands.refuses_clients(self.spec(), &name);
             let process = self.process_mut(&name);
+            process.refuses_clients = refuses_clients.unwrap_or(process.refuses_clients);
             process.feed_config = commands.feed.get(&name).cloned().unwrap_or_default();
             process.scrub_requests.clone_from(&commands.scrub_requests);
             process.users.clone_from(&commands.users);
@@ -244,8 +246,7 @@ impl Sim {
             self.check_nothing_lost(name, view, &log);
             log.push(write);
             self.acknowledged.clone_from(&log);
-            let pushed = self.process_mut(name).users.clone();
-            self.users = pushed.or(self.users.take());
+            self.apply_users(name);
         }
         for receiver in receivers {
             self.volume_mut(&receiver).log.clone_from(&log);

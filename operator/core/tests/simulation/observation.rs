@@ -9,6 +9,7 @@ use standby_operator_core::model::{
     Peer, PodFacts, Pressure, PrimaryLink, PvcFacts, StorageReport, Stream, UsersReport,
     WriteStall, cluster_facts,
 };
+use standby_operator_core::reconciler::UserList;
 
 use super::{Host, Pod, Pvc, Sim};
 use crate::support::{self as fixtures, SILENT};
@@ -144,6 +145,7 @@ impl Sim {
             ready: self.follows_or_leads(name),
             role_label: pod.role_label.clone(),
             built_from: Some(pod.built_from.clone()),
+            needs_no_credentials: pod.needs_no_credentials(),
             image: Some(pod.image.clone()),
             since: pod.since,
             created_at: pod.created_at,
@@ -196,7 +198,8 @@ impl Sim {
         let is_linked = |standby| self.linked(&node, standby);
         let index = Index(disk.log.len() as u64);
         let disk_bytes = self.file_system_bytes(name);
-        let applied_users = self.users.as_ref().filter(|_| self.users == process.users);
+        let is_applied = process.users == self.users.clone().map(UserList::Exactly);
+        let applied_users = self.users.as_ref().filter(|_| is_applied);
         Some(NodeReport {
             at: self.now(),
             pod_uid: pod.uid.clone(),
@@ -250,7 +253,8 @@ impl Sim {
                 scrub: Some(disk.scrub.clone()),
                 users: Some(UsersReport {
                     applied: applied_users.map_or(0, |users| users.id),
-                    failure: None,
+                    checks_credentials: true,
+                    ..UsersReport::default()
                 }),
                 ..StorageReport::default()
             },

@@ -8,8 +8,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use standby_core::{Epoch, Micros, NodeId, Position, View};
 use standby_operator_core::model::{FeedReport, ScrubReport};
-use standby_operator_core::reconciler::FeedConfig;
-use standby_operator_core::spec::users::Users;
+use standby_operator_core::reconciler::{FeedConfig, UserList};
 
 #[derive(Clone, Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "independent flags")]
@@ -50,6 +49,17 @@ pub struct Pod {
 }
 
 impl Pod {
+    pub fn needs_no_credentials(&self) -> bool {
+        let arguments = || {
+            self.spec
+                .containers
+                .iter()
+                .flat_map(|node| node.args.iter().flatten())
+        };
+        arguments().any(|argument| argument == "--client-tls=disabled")
+            && !arguments().any(|argument| argument.starts_with("--root-password-file"))
+    }
+
     /// Whether the pod may be scheduled on a host that Karpenter is removing.
     pub fn tolerates_expiry(&self) -> bool {
         let mut tolerations = self.spec.tolerations.iter().flatten();
@@ -74,7 +84,9 @@ pub struct Process {
     pub blocked_since: Option<Micros>,
     pub scrub_requests: Vec<String>,
     /// The declared users that the operator last pushed.
-    pub users: Option<Arc<Users>>,
+    pub users: Option<UserList>,
+    /// The operator has told it to refuse all clients.
+    pub refuses_clients: bool,
     pub feed_config: FeedConfig,
     pub feed: FeedReport,
 }

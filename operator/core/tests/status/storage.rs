@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use standby_operator_core::model::{StorageReport, UsersReport};
 use standby_operator_core::spec::users::Users;
+use standby_operator_core::spec::withdrawals::Declarations;
 use standby_operator_core::tracker::Tracker;
 
 use super::{conditions, moment, status_of};
@@ -49,15 +50,18 @@ fn the_warning_has_the_most_urgent_reason_and_every_cause() {
 #[test]
 fn users_that_the_primary_cannot_apply_make_the_cluster_unready() {
     let mut observation = observed(Some(healthy_view()));
-    let list = Vec::new();
-    observation.cluster.desired.users = Some(Arc::new(Users {
+    let desired = &mut observation.cluster.desired;
+    desired.users = Some(Arc::new(Users {
         id: 3,
-        list,
-        has_other_clients: false,
+        ..Users::default()
+    }));
+    desired.declarations = Some(Arc::new(Declarations {
+        is_spec_valid: true,
+        ..Declarations::default()
     }));
     let full = UsersReport {
-        applied: 0,
         failure: Some("the disk is full".into()),
+        ..UsersReport::default()
     };
     for (report, cause) in [(None, "its image is too old"), (Some(full), "disk is full")] {
         observation.report_of(1).storage.users = report;

@@ -15,6 +15,7 @@ type Remedy = fn(&mut Sim);
 const OBSTACLES: &[(&str, Remedy)] = &[
     ("does not exist, so", |sim| sim.missing_secrets.clear()),
     ("exceeded quota", |sim| sim.quotas.clear()),
+    ("NetworkPolicy db", |sim| sim.refuses_policies = false),
     ("Insufficient", add_capacity),
     ("add a host", add_capacity),
 ];
@@ -116,7 +117,7 @@ fn apply(sim: &mut Sim, remedies: &[(&str, Remedy)], advice: &str) {
 fn surroundings(sim: &Sim) -> String {
     let cluster = (&sim.resource.spec, &sim.pvcs, &sim.broken, &sim.partitioned);
     let hosts = (&sim.hosts, sim.hosts_lack_cpu, &sim.host_memory);
-    let namespace = (&sim.quotas, &sim.missing_secrets);
+    let namespace = (&sim.quotas, &sim.missing_secrets, sim.refuses_policies);
     format!("{cluster:?} {hosts:?} {namespace:?}")
 }
 

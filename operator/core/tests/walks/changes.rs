@@ -59,10 +59,12 @@ pub enum Change {
     MistypedConfigMap,
     /// Adds a user, and removes any other.
     Users,
+    /// Only the `NetworkPolicy` keeps clients out.
+    NoCredentials,
 }
 
 impl Change {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         PodSettings,
         BrokenImage,
         RefusedPod,
@@ -96,6 +98,7 @@ impl Change {
         MistypedCredentials,
         MistypedConfigMap,
         Users,
+        NoCredentials,
     ];
 
     /// The merge patch for a cluster of `nodes`, or `None` if the change is impossible there.
@@ -111,6 +114,7 @@ impl Change {
             Users => {
                 json!({"etcd": {"users": [{"name": "kube", "kubeApiserverPrefix": "/registry"}]}})
             }
+            NoCredentials => json!({"tls": {"client": "Disabled"}}),
             MoreMemory => json!({"resources": {"limits": {"memory": "768Mi"}}}),
             TooLittleMemory => json!({"resources": {"limits": {"memory": "128Mi"}}}),
             HigherQuota => json!({"etcd": {"quota": "900Mi"}}),

@@ -28,6 +28,7 @@ pub enum Check {
     RemedyWorks,
     LossIsNotUnderstated,
     HeadlineIsTrue,
+    NothingIsOpen,
     SpecIsReached,
     /// One of the simulation's own, which hold in every test.
     Invariant,
@@ -75,6 +76,8 @@ pub struct Checks {
     pub failed_specs: BTreeSet<String>,
     /// The archiver has reported a base backup.
     has_backup: bool,
+    /// The number of steps in a row in which a node has served everyone.
+    open_steps: u64,
 }
 
 impl Checks {
@@ -93,6 +96,11 @@ impl Checks {
                 return Check::RemedyWorks.fail(why);
             }
             check_offered_loss(sim, option, acknowledged)?;
+        }
+        let open = sim.open_node();
+        self.open_steps = open.map_or(0, |_| self.open_steps + 1);
+        if let Some(name) = open.filter(|_| self.open_steps > NOTICE_STEPS) {
+            return Check::NothingIsOpen.fail(format!("{name} serves everyone {}", describe(sim)));
         }
         self.note_failed_specs(sim);
         let has_written = sim.has_written;

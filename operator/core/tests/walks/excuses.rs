@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use standby_api::reasons::Phase;
 use standby_api::{Durability, FailoverMode};
+use standby_operator_core::spec::last_healthy::Revision;
 
 use crate::simulation::{Pod, Sim};
 
@@ -25,6 +26,9 @@ pub fn excuse(
     }
     if sim.operator.reconciler.spec().is_partial() {
         return Some("a new operator knows no valid spec, and only fails over");
+    }
+    if sim.refuses_policies && sim.spec().at(Revision::LastHealthy).relies_on_policy() {
+        return Some("nothing may serve without its NetworkPolicy");
     }
     let mut names = sim.round().observation.cluster.wanted.clone();
     let surplus = sim.pods.iter().filter(|(_, pod)| !pod.never_promoted);

@@ -81,10 +81,12 @@ pub enum Fault {
     /// A `ResourceQuota` is lowered below what the pods use.
     ExceededQuota,
     CpuLimit,
+    /// The `NetworkPolicy`s are deleted, and the API server refuses new ones.
+    PoliciesLost,
 }
 
 impl Fault {
-    pub const ALL: [Self; 32] = [
+    pub const ALL: [Self; 33] = [
         QuotaFull,
         MemoryFull,
         TenantFull,
@@ -117,6 +119,7 @@ impl Fault {
         TightPodQuota,
         ExceededQuota,
         CpuLimit,
+        PoliciesLost,
     ];
 
     /// Does nothing if the fault is impossible now.
@@ -168,6 +171,10 @@ impl Fault {
             TightPodQuota => sim.quotas.push(ResourceQuota::Pods(sim.pods.len() as u64)),
             ExceededQuota => (sim.quotas).push(ResourceQuota::Memory(used_mib.saturating_sub(1))),
             CpuLimit => sim.is_throttled = true,
+            PoliciesLost => {
+                sim.policies.clear();
+                sim.refuses_policies = true;
+            }
         }
     }
 
@@ -275,6 +282,7 @@ pub fn recover_all(sim: &mut Sim) {
     add_capacity(sim);
     sim.quotas.clear();
     sim.is_throttled = false;
+    sim.refuses_policies = false;
     sim.store = initial_store(sim);
     (sim.volumes.values_mut()).for_each(|volume| volume.used_bytes = 0);
 }

@@ -7,11 +7,12 @@
 //! 2. An outage is `Stalled` in time, or is advancing.
 //! 3. No offered loss is below the true one.
 //! 4. Whenever the headline says healthy, the spec is in effect, and nothing is stalled or failing.
+//! 5. No node serves clients without credentials for more than moments, unless a `NetworkPolicy` restricts them.
 //!
 //! After the last event the faults stay, and an [`administrator`] who follows the status must end any outage.
 //! Then the faults end and the spec is corrected, and:
 //!
-//! 5. The cluster reaches that spec by itself, and is not `Stalled`.
+//! 6. The cluster reaches that spec by itself, and is not `Stalled`.
 //!
 //! `WALK_SEEDS`, such as `0..20000` or `7,19`, chooses other seeds. A failing walk is shrunk, and the transcript
 //! is printed if it is the only one.
@@ -34,7 +35,7 @@ use std::collections::BTreeSet;
 use self::walk::Walk;
 use crate::support::seeds::{chosen_seeds, in_parallel, parse_seeds, silence_worker_panics};
 
-const DEFAULT_SEEDS: &str = "0..3200";
+const DEFAULT_SEEDS: &str = "0..3400";
 /// A plain `cargo test` is unoptimized, so it plays only a sample of those seeds.
 const DEFAULT_STRIDE: usize = if cfg!(feature = "system-tests") {
     1

@@ -38,6 +38,8 @@ pub enum Trait {
     /// The quota follows the size of the volume.
     DefaultQuota,
     Tenants,
+    /// Unless it has tenants, its clients need no credentials.
+    Plaintext,
     LocalVolumes,
     Unexpandable,
     /// A file system grows only when it is remounted.
@@ -58,7 +60,7 @@ pub enum Trait {
     New,
 }
 
-const TRAIT_PERCENTAGES: [(Trait, u32); 14] = [
+const TRAIT_PERCENTAGES: [(Trait, u32); 15] = [
     (Zeo, 25),
     (DefaultQuota, 20),
     (Tenants, 25),
@@ -73,6 +75,7 @@ const TRAIT_PERCENTAGES: [(Trait, u32); 14] = [
     (SlowApi, 5),
     (OlderCrd, 8),
     (New, 6),
+    (Plaintext, 10),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -147,6 +150,12 @@ impl Walk {
         if needs_tenants && !self.has(Tenants) {
             self.traits.push(Tenants);
         }
+        if change == Change::NoCredentials {
+            self.traits
+                .retain(|name| ![Tenants, Plaintext].contains(name));
+        } else if fault == Fault::PoliciesLost && !self.has(Plaintext) {
+            self.traits.push(Plaintext);
+        }
     }
 
     /// The resource that the walk begins with, before the operator has seen it.
@@ -171,6 +180,10 @@ impl Walk {
                 json!({"etcd": {"quota": "256Mi"}}),
             ),
             (is_etcd && self.has(Tenants), json!({"etcd": tenants})),
+            (
+                self.has(Plaintext) && !self.has(Tenants),
+                json!({"tls": {"client": "Disabled"}}),
+            ),
             (
                 self.has(FailingBackups),
                 json!({"backup": {"store": bucket}}),

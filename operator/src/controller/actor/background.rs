@@ -27,7 +27,8 @@ use super::overdue_status::OverdueStatus;
 use super::work::{self, Budget, Work, WorkDone};
 use super::{Actor, Done, telemetry};
 use crate::controller::apply::pki::Revocation;
-use crate::controller::apply::{endpoints, status};
+use crate::controller::apply::users::UsersWork;
+use crate::controller::apply::{endpoints, policies, status};
 use crate::k8s::call::OVERDUE_STATUS;
 use crate::limits::{
     ADOPT_RETRY_MS, REAPPLY_PER_CLUSTER_MS, SANDBOX_LOOKUP_AFTER_MS, STATUS_INTERVAL_MS,
@@ -38,10 +39,10 @@ use crate::limits::{
 #[derive(Default)]
 pub(super) struct Written {
     objects: ApplySchedule,
-    /// See [`Work::applied_users`].
-    applied_users: Option<u64>,
-    /// When the certificates of a paused cluster were last checked.
-    renewed_at: Option<Micros>,
+    /// The same for what goes on while the cluster is paused.
+    renewals: ApplySchedule,
+    /// What the users' Secrets were last brought in line with.
+    users: UsersWork,
     /// When the user's certificates were last read.
     expiries_read_at: Option<Micros>,
     slices: Option<Vec<Digest>>,
@@ -61,8 +62,8 @@ impl Written {
         self.objects.is_applied()
     }
 
-    /// Whether to look for the renewal of an expired certificate. The operator does not watch Secrets,
-    /// and the status would report the outage until the next apply.
+    /// Whether to look for the renewal of an expired certificate. The operator watches only its own
+    /// Secrets, and the status would report the outage until the next apply.
     fn is_recheck_due(&self, reapply_interval: Micros, now: Micros) -> bool {
         let interval = Micros(reapply_interval.0 / REAPPLY_BACKOFF_DIVISOR);
         self.expiries_read_at
@@ -124,6 +125,12 @@ impl Actor {
         let work = self.collect_work(round, schedule.actions, status);
         let now = self.context.clock.now();
         if !work.is_empty() && self.reconciler.background().try_start(now) {
+            if work.objects.is_some() {
+                self.written.objects.begin_apply();
+            }
+            if work.renewals.is_some() {
+                self.written.renewals.begin_apply();
+            }
             if work.status.is_some() {
                 for (node, progress) in &round.plan.resyncs {
                     info!(node, "{node} {progress}");
@@ -136,6 +143,7 @@ impl Actor {
         let deferred = self.written.objects.wait(now);
         deferred
             .into_iter()
+            .chain(self.written.renewals.wait(now))
             .chain(schedule.deferred)
             .chain(status_due_in)
             .min()
@@ -212,13 +220,26 @@ impl Actor {
         if !done.orphans.is_empty() {
             written.adoption = Some((done.orphans, now));
         }
-        if done.renewed {
-            written.renewed_at = Some(now);
+        if let Some((found, mut work)) = done.users {
+            if let Some(found) = found {
+                work.ledger = Some(found.ledger.clone());
+                let access = self.reconciler.access();
+                access.on_secrets_checked(found.ledger, found.secrets);
+            }
+            written.users = work;
         }
-        if let Some((cluster, rejected)) = done.objects {
-            written.objects.record_apply(cluster, rejected, now);
-            written.applied_users = done.applied_users;
-            written.objects.revoking = done.revocation == Revocation::InProgress;
+        for (schedule, applied) in [
+            (&mut written.objects, done.objects),
+            (&mut written.renewals, done.renewed),
+        ] {
+            let Some((cluster, rejected)) = applied else {
+                continue;
+            };
+            if let Some(open) = done.open_policies.clone() {
+                self.reconciler.access().on_policies_checked(&cluster, open);
+            }
+            schedule.record_apply(cluster, rejected, now);
+            schedule.revoking = done.revocation == Revocation::InProgress;
         }
         if let Revocation::Finished(request) = done.revocation {
             self.reconciler.on_revocation_finished(request);
@@ -264,16 +285,34 @@ impl Actor {
         let cluster = self.cluster();
         let now = self.context.clock.now();
         let interval = self.reapply_interval();
-        let applied_users = round.applied_users();
-        let objects_due = self.objects_are_due(&cluster, interval, now)
-            || applied_users.is_some() && applied_users != self.written.applied_users;
-
+        let users = UsersWork {
+            ledger: self.reconciler.access().ledger().cloned(),
+            applied: round.applied_users(),
+        };
+        let known = &self.written.users;
+        let users_due = users.ledger != known.ledger
+            || (users.applied.is_some() && users.applied != known.applied);
         let paused = self.reconciler.is_paused(round);
         let may_apply = self.reconciler.may_apply(round);
+        let versions = self.context.caches.guards.versions(&self.key);
+        self.written.objects.observe_versions(versions);
+        self.written.renewals.observe_versions(versions);
+        if paused {
+            // What was skipped meanwhile is due as soon as the pause ends.
+            self.written.objects = ApplySchedule::default();
+        } else {
+            self.written.renewals = ApplySchedule::default();
+        }
+        let objects_due = self.objects_are_due(&cluster, interval, now) || users_due;
+        let renewals = &mut self.written.renewals;
+        let renewals_due = paused && (renewals.is_due(&cluster, &[], interval, now) || users_due);
+        let mode = if self.reconciler.spec().is_partial() {
+            policies::Mode::NarrowExisting
+        } else {
+            policies::Mode::Narrow
+        };
+
         let written = &self.written;
-        let renewals_due = written
-            .renewed_at
-            .is_none_or(|at| now.since(at) >= interval);
         let known_slices = written.slices.as_deref().filter(|_| !objects_due);
         let families = address_families(observation, &self.cached_slices());
         let slices = endpoints::read_slices(&cluster, round, &families);
@@ -294,7 +333,7 @@ impl Actor {
             .map(|pod| pod.uid.clone());
         let started: Vec<_> = started.collect();
         let has_new_pod = may_apply && started.iter().any(|uid| !written.started.contains(uid));
-        let is_applying = (paused && renewals_due) || (may_apply && objects_due);
+        let is_applying = renewals_due || (may_apply && objects_due);
         let has_expired = self.reconciler.has_expired_certificate();
         let is_mirroring = self.backups.facts.pods.contains_key(&Task::Mirror);
         let supplied = (is_applying || (has_expired && written.is_recheck_due(interval, now)))
@@ -302,10 +341,10 @@ impl Actor {
         Work {
             cluster,
             supplied,
-            applied_users,
+            users,
             tls: self.tls.borrow().clone(),
             actions,
-            renewals: (paused && renewals_due).then(|| pods_with_certificates(observation)),
+            renewals: renewals_due.then(|| (pods_with_certificates(observation), mode)),
             objects: (may_apply && objects_due).then(|| pods_with_certificates(observation)),
             slices: (may_apply && !slices.changed.is_empty()).then_some(slices),
             budget: (may_apply && budget_due).then_some(budget),

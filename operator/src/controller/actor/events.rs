@@ -27,6 +27,7 @@ pub(super) fn intervention_event(error: &StepError) -> Option<Event> {
         | StepError::CannotRotate { .. }
         | StepError::PodRefused { .. }
         | StepError::PodCannotStart { .. }
+        | StepError::Unprotected { .. }
         | StepError::NoVolume { .. } => EventReason::ObjectRefused,
         StepError::Api(ApiError::Kube { what, source }) => match &**source {
             kube::Error::Api(status) if is_persistent(status) => {

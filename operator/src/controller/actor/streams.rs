@@ -6,7 +6,7 @@ use std::sync::Arc;
 use standby_api::addresses;
 use standby_control::{CONTROL_PORT, FEED_PORT, PEER_PORT, v1};
 use standby_operator_core::model::NodeFacts;
-use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Source};
+use standby_operator_core::reconciler::{FeedConfig, NodeCommands, Source, UserList};
 use standby_operator_core::resources::service::{self, Access};
 use standby_operator_core::spec::users::Users;
 use standby_operator_core::spec::validate::ValidatedCluster;
@@ -85,6 +85,11 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         ha_url: ha_url(name).unwrap_or_default(),
     };
     let service = service::name(&cluster.name, Access::ReadWrite);
+    let (users, users_at_most) = match &commands.users {
+        Some(UserList::Exactly(users)) => (Some(user_list(users)), None),
+        Some(UserList::AtMost(users)) => (None, Some(user_list(users))),
+        None => (None, None),
+    };
     v1::PushView {
         view: commands.view_for(node).map(Into::into),
         await_nodes: commands.await_nodes.iter().map(Into::into).collect(),
@@ -96,7 +101,10 @@ fn push_view(cluster: &ValidatedCluster, commands: &NodeCommands, node: &str) ->
         followers_replace_relays: commands.followers_replace_relays,
         relays_with_fallback: commands.relays_with_fallback.clone(),
         feed: commands.feed.get(node).map(feed_config),
-        users: commands.users.as_deref().map(user_list),
+        users,
+        users_at_most,
+        credentials: commands.credentials.as_ref().map(Into::into),
+        refuses_clients: commands.refuses_clients(cluster, node),
         scrub: Some(v1::ScrubConfig {
             interval_seconds: cluster.scrub.interval_seconds,
             bytes_per_second: cluster.scrub.bytes_per_second,

@@ -1,5 +1,6 @@
 //! Executes one batch of background work, step by step.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use standby_api::StandbyClusterStatus;
@@ -15,9 +16,10 @@ use super::events::intervention_event;
 use super::refusals::Outcomes;
 use super::telemetry;
 use crate::context::Context;
-use crate::controller::apply::pki::Revocation;
+use crate::controller::apply::pki::{ApplyOutcome, Revocation};
+use crate::controller::apply::users::{UsersDone, UsersWork};
 use crate::controller::apply::{
-    StepError, actions, adopt, endpoints, pki, status, storage, user_objects,
+    StepError, actions, adopt, endpoints, pki, policies, status, storage, user_objects,
 };
 use crate::k8s::call::BACKGROUND;
 use crate::key::Key;
@@ -27,12 +29,14 @@ use crate::nodes::tls::OperatorTls;
 #[derive(Default)]
 pub(super) struct WorkDone {
     pub(super) tls: Option<Arc<OperatorTls>>,
-    /// The certificates of a paused cluster were checked for renewal.
-    pub(super) renewed: bool,
     /// The spec for which the objects were applied, and whether any was rejected.
     pub(super) objects: Option<(Arc<ValidatedCluster>, bool)>,
-    /// See [`Work::applied_users`].
-    pub(super) applied_users: Option<u64>,
+    /// The same for what goes on while the cluster is paused.
+    pub(super) renewed: Option<(Arc<ValidatedCluster>, bool)>,
+    /// What either has done for the users, and with which input.
+    pub(super) users: Option<(Option<UsersDone>, UsersWork)>,
+    /// The policies that leave the data open, if they were checked.
+    pub(super) open_policies: Option<BTreeSet<String>>,
     /// How far a revocation of certificates has come, if the objects were applied.
     pub(super) revocation: Revocation,
     /// The CA may have changed, so all certificates must be checked.
@@ -114,6 +118,26 @@ impl WorkDone {
         Ok(())
     }
 
+    /// Takes what applying the objects has found, and returns the spec with whether any was rejected. These
+    /// objects have their own backoff, so that a persistent rejection does not delay pods.
+    fn record_objects(
+        &mut self,
+        context: &Context,
+        work: &Work,
+        outcome: ApplyOutcome,
+    ) -> (Arc<ValidatedCluster>, bool) {
+        let failed = outcome.failed.as_ref();
+        (self.outcomes).record(Writer::Objects, outcome.impact, failed);
+        if let Some(error) = failed {
+            self.report(context, "objects", error);
+        }
+        self.users = Some((outcome.users, work.users.clone()));
+        self.open_policies = outcome.open_policies;
+        self.revocation = outcome.revocation;
+        self.tls = outcome.tls;
+        (work.cluster.clone(), failed.is_some())
+    }
+
     /// Counts and logs an error, and queues an Event if it needs manual intervention.
     fn report(&mut self, context: &Context, step: &'static str, error: &StepError) {
         telemetry::step_failed(&context.metrics, step, error);
@@ -146,12 +170,11 @@ pub(super) struct Work {
     /// The TLS identity that the node streams currently use.
     pub(super) tls: Option<Arc<OperatorTls>>,
     pub(super) actions: Vec<PlannedAction>,
-    /// The pods whose certificates to renew while the cluster is paused.
-    pub(super) renewals: Option<Vec<String>>,
+    /// While the cluster is paused: the pods whose certificates to renew, and how policies may change.
+    pub(super) renewals: Option<(Vec<String>, policies::Mode)>,
     /// The pods that need certificates, if the objects derived from the spec are due.
     pub(super) objects: Option<Vec<String>>,
-    /// The ID of the list of declared users, if it is in effect, so that they get their Secrets.
-    pub(super) applied_users: Option<u64>,
+    pub(super) users: UsersWork,
     /// The user's certificates, if it is time to read them.
     pub(super) supplied: Option<Vec<Supplied>>,
     pub(super) slices: Option<Slices>,
@@ -210,17 +233,12 @@ pub(super) async fn run(context: &Context, key: &Key, work: Work) -> WorkDone {
 /// Runs the steps in order. A rejected step does not block later ones, because a quota, a webhook
 /// or a name conflict can persist for a long time.
 async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
-    if let Some(pods) = &work.renewals {
-        let outcome = pki::renew(context, &work.cluster, pods).await;
-        if let Some(outcome) = done.check(context, "certificates", outcome) {
-            done.check(context, "certificates", outcome.failed.map_or(Ok(()), Err));
-            done.tls = outcome.tls;
-            done.renewed = true;
-        }
+    if let Some((pods, mode)) = &work.renewals {
+        let outcome = actions::while_paused(context, &work.cluster, pods, &work.users, *mode).await;
+        done.renewed = Some(done.record_objects(context, work, outcome));
     }
     if let Some(pods) = &work.objects {
-        let has_users = work.applied_users.is_some();
-        let outcome = actions::objects(context, &work.cluster, pods, has_users).await;
+        let outcome = actions::objects(context, &work.cluster, pods, &work.users).await;
         let outcome = match outcome {
             Ok(outcome) => outcome,
             failed => {
@@ -234,18 +252,10 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
                 return;
             }
         };
-        done.outcomes
-            .record(Writer::Objects, outcome.impact, outcome.failed.as_ref());
-        // These objects have their own backoff, so that a persistent rejection does not delay pods.
-        if let Some(error) = &outcome.failed {
-            done.report(context, "objects", error);
-        } else {
+        if outcome.failed.is_none() {
             context.metrics.per_cluster.sweep_certificates(key);
         }
-        done.objects = Some((work.cluster.clone(), outcome.failed.is_some()));
-        done.applied_users = work.applied_users;
-        done.revocation = outcome.revocation;
-        done.tls = outcome.tls;
+        done.objects = Some(done.record_objects(context, work, outcome));
     }
     if let Some(budget) = work.budget {
         let written = actions::budget(context, &work.cluster, budget.0).await;

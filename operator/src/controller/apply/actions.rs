@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::ResourceExt;
 use kube::api::{Api, DeleteParams, Patch, PatchParams, Preconditions};
@@ -16,16 +15,19 @@ use standby_operator_core::model::{Action, PlannedAction};
 use standby_operator_core::observe::record_eligible_hosts;
 use standby_operator_core::reconciler::ViewRecord;
 use standby_operator_core::resources::service::Access;
-use standby_operator_core::resources::{meta, network_policy, pdb, pvc, service};
+use standby_operator_core::resources::{meta, pdb, pvc, service};
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
 use tracing::{info, warn};
 
-use super::objects::{Object, apply_own, create, delete, ignore_gone, merge, read, read_metadata};
+use super::objects::{
+    apply_own, create, delete, ignore_gone, merge, read, read_metadata, remove_managed,
+};
 use super::pki::ApplyOutcome;
 use super::services::apply_service;
+use super::users::UsersWork;
 use super::{
-    StepError, discard, feed, finalizers, inherit, pki, pods, storage, user_objects, view,
+    StepError, discard, feed, finalizers, inherit, pki, pods, policies, storage, user_objects, view,
 };
 use crate::context::Context;
 use crate::k8s::call::{ApiError, BACKGROUND, MANAGER, MANAGER_ROLE, call_api};
@@ -37,16 +39,20 @@ pub async fn objects(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
-    has_users: bool,
+    users: &UsersWork,
 ) -> Result<ApplyOutcome, StepError> {
     // Without the finalizer, deleting the cluster would garbage-collect its volumes regardless of
     // the deletion policy.
     add_finalizer(context, cluster).await?;
+    // What protects the data comes before what serves it.
+    let checked = Box::pin(policies::ensure(context, cluster, policies::Mode::Apply)).await;
     // A renewal rewrites a Secret's list of inherited keys, so those that left the spec must go before.
     let inherited = Box::pin(inherit::update_all(context, cluster, pods)).await;
-    // Certificates come first because pods cannot start without them.
-    let certificates = pki::ensure_all(context, cluster, pods, has_users).await;
+    // Certificates precede the Services, because pods cannot start without them.
+    let certificates = pki::ensure_all(context, cluster, pods, users).await;
     let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
+    outcome.open_policies = checked.open;
+    outcome.check(checked.result);
     for access in Access::ALL {
         let wanted = service::service(cluster, access);
         let exists = context.caches.service_matches(&wanted).is_some();
@@ -58,14 +64,27 @@ pub async fn objects(
         outcome.check_needed(impact, apply_service(context, cluster, &wanted).await);
     }
     outcome.check(feed::service(context, cluster).await);
-    outcome.check(match network_policy::network_policy(cluster) {
-        Some(wanted) => apply_own(context, cluster, &wanted).await,
-        None => remove::<NetworkPolicy>(context, cluster).await,
-    });
     outcome.check(user_objects::check(context, cluster).await);
     outcome.check(inherited);
     pods::mark_evictable(context, cluster).await;
     Ok(outcome)
+}
+
+/// What goes on while the cluster is paused or has no valid spec: certificates are renewed, and whatever
+/// takes access away applies.
+pub async fn while_paused(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    pods: &[String],
+    users: &UsersWork,
+    mode: policies::Mode,
+) -> ApplyOutcome {
+    let checked = Box::pin(policies::ensure(context, cluster, mode)).await;
+    let certificates = pki::renew(context, cluster, pods, users).await;
+    let mut outcome = certificates.unwrap_or_else(ApplyOutcome::from);
+    outcome.open_policies = checked.open;
+    outcome.check(checked.result);
+    outcome
 }
 
 /// Applies the `PodDisruptionBudget`, or removes it if `min_available` is `None`.
@@ -79,22 +98,8 @@ pub async fn budget(
             let budget = pdb::pod_disruption_budget(cluster, pods);
             apply_own(context, cluster, &budget).await
         }
-        None => remove::<PodDisruptionBudget>(context, cluster).await,
+        None => remove_managed::<PodDisruptionBudget>(context, cluster).await,
     }
-}
-
-/// Deletes the object named after the cluster if the operator manages it. A user may have created
-/// their own instead.
-async fn remove<K: Object>(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
-    let name = &cluster.name;
-    let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
-    let found = found.unwrap_or_default();
-    let mut managers = found.managed_fields.iter().flatten();
-    if managers.any(|entry| entry.manager.as_deref() == Some(MANAGER)) {
-        let uid = found.uid.unwrap_or_default();
-        delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await?;
-    }
-    Ok(())
 }
 
 /// Adds the finalizer to the cluster, so that its PVCs can be retained before they are

@@ -78,8 +78,7 @@ pub(super) fn leaf_names(cluster: &ValidatedCluster, pods: &[String]) -> Vec<Str
             .iter()
             .map(|site| site_secret_name(&cluster.name, &site.name)),
     );
-    let users = cluster.user_names();
-    all.extend(users.map(|user| secret::user_name(&cluster.name, user)));
+    all.extend((cluster.user_secrets().iter()).map(|secret| secret.name.clone()));
     if cluster.backups.archive.is_some() {
         all.push(secret::archiver_name(&cluster.name));
         all.push(site_secret_name(&cluster.name, backup::SITE));

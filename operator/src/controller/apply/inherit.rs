@@ -86,7 +86,14 @@ async fn update_uncached(
     let mut result = update::<StandbyView>(context, cluster, name, Existing::Replace).await;
     let leaves = adopt::leaf_names(cluster, nodes).into_iter();
     for name in leaves.chain(adopt::authority_names(cluster)) {
-        result = result.and(update::<Secret>(context, cluster, &name, Existing::Replace).await);
+        // The metadata that a user has for its Secret is more specific.
+        let is_users = (cluster.user_secrets().iter()).any(|secret| secret.name == name);
+        let existing = if is_users {
+            Existing::Keep
+        } else {
+            Existing::Replace
+        };
+        result = result.and(update::<Secret>(context, cluster, &name, existing).await);
     }
     let policy = backup::policy_name(name);
     result =

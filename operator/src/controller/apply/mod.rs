@@ -15,11 +15,13 @@ mod inherit;
 pub mod objects;
 pub mod pki;
 pub(super) mod pods;
+pub mod policies;
 pub mod routes;
 pub mod services;
 pub mod status;
 pub mod storage;
 pub mod user_objects;
+pub mod users;
 pub mod view;
 
 #[cfg(test)]
@@ -103,6 +105,16 @@ replace it with the tool that did"
         node: String,
         /// What the successor lacks.
         why: String,
+    },
+    /// A pod would serve everyone.
+    #[error(
+        "cannot create Pod {node}: its clients need no credentials, and NetworkPolicy {policy} does not restrict them"
+    )]
+    Unprotected {
+        /// The node's name.
+        node: String,
+        /// The policy's name.
+        policy: String,
     },
     /// The successor of a working volume could not be provisioned.
     #[error("PVC {node} is kept, because it could not be replaced: {why}")]

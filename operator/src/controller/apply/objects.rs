@@ -228,6 +228,23 @@ pub(super) async fn delete_own<K: Object>(
     delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await
 }
 
+/// Deletes the object named after the cluster if the operator manages it. A user may have created
+/// their own instead.
+pub(super) async fn remove_managed<K: Object>(
+    context: &Context,
+    cluster: &ValidatedCluster,
+) -> Result<(), StepError> {
+    let name = &cluster.name;
+    let found = read_metadata::<K>(context, cluster, name, BACKGROUND).await?;
+    let found = found.unwrap_or_default();
+    let mut managers = found.managed_fields.iter().flatten();
+    if managers.any(|entry| entry.manager.as_deref() == Some(MANAGER)) {
+        let uid = found.uid.unwrap_or_default();
+        delete::<K>(context, cluster, name, &uid, DeleteParams::default()).await?;
+    }
+    Ok(())
+}
+
 /// Deletes the object with this `uid`, unless it is gone.
 pub(super) async fn delete<K: Object>(
     context: &Context,

@@ -1,13 +1,13 @@
 //! Creates missing certificates and renews them after two thirds of their lifetime. The core
 //! defines their contents; this module reads and writes the Secrets.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt as _;
 use kube::api::Api;
-use serde_json::json;
 use standby_api::names;
 use standby_api::site::site_secret_name;
 use standby_operator_core::resources::pki::{
@@ -20,7 +20,8 @@ use tracing::info;
 
 pub use super::authority::Revocation;
 use super::authority::{self, Ca, create, get, is_left_over};
-use super::objects::{apply_over, delete_own};
+use super::objects::apply_over;
+use super::users::{self, UsersDone, UsersWork};
 use super::{StepError, adopt, inherit, pods};
 use crate::context::Context;
 use crate::k8s::call::{BACKGROUND, TAKEOVER, call_hedged};
@@ -41,6 +42,10 @@ pub struct ApplyOutcome {
     pub impact: Impact,
     /// How far a revocation of certificates has come.
     pub revocation: Revocation,
+    /// The state of the declared users, if it was read.
+    pub users: Option<UsersDone>,
+    /// The policies that leave the data open, if they were checked.
+    pub open_policies: Option<BTreeSet<String>>,
     /// A certificate was issued.
     issued_any: bool,
     /// When the API server last wrote one of the certificates.
@@ -51,7 +56,7 @@ pub struct ApplyOutcome {
 
 impl ApplyOutcome {
     /// Records a certificate and whether it had to be issued, or the error. Returns its Secret.
-    fn record(
+    pub(super) fn record(
         &mut self,
         impact: Impact,
         result: Result<(Secret, bool), StepError>,
@@ -134,12 +139,12 @@ pub async fn ensure(
 }
 
 /// Ensures all of the cluster's certificates, and advances a CA rotation once all of them reflect
-/// its previous step. `has_users` says that the store has the declared users. Fails if no CA is available.
+/// its previous step. Fails if no CA is available.
 pub async fn ensure_all(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
-    has_users: bool,
+    users: &UsersWork,
 ) -> Result<ApplyOutcome, StepError> {
     let (authority, stored) = authority::load(context, cluster, Ca::Cluster).await?;
     let feed_revoked = authority::revoke_feed(context, cluster).await;
@@ -147,22 +152,18 @@ pub async fn ensure_all(
     let usable_feed = feed.as_ref().ok().and_then(Option::as_ref);
     let mut outcome = leaves(context, cluster, &authority, usable_feed, pods).await;
     outcome.check(feed_revoked);
-    outcome.check(track_users(context, cluster).await);
-    user_leaves(context, cluster, &authority, has_users, &mut outcome).await;
-    let mut all_current = !outcome.issued_any && outcome.failed.is_none();
+    Box::pin(users::ensure(
+        context,
+        cluster,
+        &authority,
+        users,
+        true,
+        &mut outcome,
+    ))
+    .await;
+    rotate(context, cluster, stored.as_ref(), &mut outcome).await;
     if let Some(stored) = &stored {
-        if let Some(written_at) = outcome.written_at
-            && ca_rotation::last_revocation(stored).is_some()
-            && outcome.failed.is_none()
-        {
-            // The next step of a revocation comes sooner than a kubelet updates the files by itself.
-            all_current &= pods::refresh_secret_files(context, cluster, written_at).await;
-        }
-        let rotated = authority::rotate(context, cluster, stored, all_current).await;
-        outcome.revocation = outcome.check(rotated).unwrap_or_default();
         outcome.check(adopt::secrets(context, cluster, stored, pods).await);
-    } else if let Some(request) = &cluster.certificates.revocation {
-        outcome.revocation = Revocation::Finished(request.clone());
     }
     if let Some(feed) = outcome.check(feed).flatten() {
         for site in cluster.sites.listed() {
@@ -172,22 +173,57 @@ pub async fn ensure_all(
     Ok(outcome)
 }
 
-/// Renews the certificates of a paused cluster. Missing ones are not created, because the
+/// Takes the next step of a rotation or revocation of the CA `stored`, which is `None` if it is new.
+async fn rotate(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    stored: Option<&Secret>,
+    outcome: &mut ApplyOutcome,
+) {
+    let Some(stored) = stored else {
+        let request = cluster.certificates.revocation.clone();
+        outcome.revocation = request.map_or_default(Revocation::Finished);
+        return;
+    };
+    let mut all_current = !outcome.issued_any && outcome.failed.is_none();
+    if let Some(written_at) = outcome.written_at
+        && ca_rotation::last_revocation(stored).is_some()
+        && outcome.failed.is_none()
+    {
+        // The next step of a revocation comes sooner than a kubelet updates the files by itself.
+        all_current &= pods::refresh_secret_files(context, cluster, written_at).await;
+    }
+    let rotated = authority::rotate(context, cluster, stored, all_current).await;
+    outcome.revocation = outcome.check(rotated).unwrap_or_default();
+}
+
+/// Renews and withdraws the certificates of a paused cluster. Missing ones are not created, because the
 /// administrator may be about to restore the Secrets.
 pub async fn renew(
     context: &Context,
     cluster: &ValidatedCluster,
     pods: &[String],
+    users: &UsersWork,
 ) -> Result<ApplyOutcome, StepError> {
     let exists = async |name: String| exists(context, cluster, &name).await;
-    for name in [
-        secret::authority_name(&cluster.name),
-        secret::client_name(&cluster.name),
-        secret::operator_name(&cluster.name),
-    ] {
-        if !exists(name).await? {
-            return Ok(ApplyOutcome::default());
-        }
+    if !exists(secret::authority_name(&cluster.name)).await?
+        || !exists(secret::operator_name(&cluster.name)).await?
+    {
+        return Ok(ApplyOutcome::default());
+    }
+    let (authority, stored) = authority::load(context, cluster, Ca::Cluster).await?;
+    if !exists(secret::client_name(&cluster.name)).await? {
+        let mut outcome = ApplyOutcome::default();
+        Box::pin(users::ensure(
+            context,
+            cluster,
+            &authority,
+            users,
+            false,
+            &mut outcome,
+        ))
+        .await;
+        return Ok(outcome);
     }
     let mut with_secret = Vec::new();
     for pod in pods {
@@ -195,7 +231,7 @@ pub async fn renew(
             with_secret.push(pod.clone());
         }
     }
-    let (authority, _) = authority::load(context, cluster, Ca::Cluster).await?;
+    let feed_revoked = authority::revoke_feed(context, cluster).await;
     let feed_name = secret::feed_authority_name(&cluster.name);
     let feed = if cluster.needs_feed_ca() && exists(feed_name).await? {
         feed_authority(context, cluster).await?
@@ -203,7 +239,19 @@ pub async fn renew(
         None
     };
     let mut outcome = leaves(context, cluster, &authority, feed.as_ref(), &with_secret).await;
-    user_leaves(context, cluster, &authority, false, &mut outcome).await;
+    outcome.check(feed_revoked);
+    Box::pin(users::ensure(
+        context,
+        cluster,
+        &authority,
+        users,
+        false,
+        &mut outcome,
+    ))
+    .await;
+    if cluster.certificates.revocation.is_some() {
+        rotate(context, cluster, stored.as_ref(), &mut outcome).await;
+    }
     for site in cluster.sites.listed() {
         if let Some(feed) = &feed
             && exists(site_secret_name(&cluster.name, &site.name)).await?
@@ -292,51 +340,8 @@ async fn node_leaf(
     ensure_secret(context, cluster, &secret::node_name(pod), renewal, issue).await
 }
 
-/// Deletes the Secrets of removed users, and records the current users before they get theirs. The
-/// operator may not list Secrets, so only that record tells a new leader which exist.
-async fn track_users(context: &Context, cluster: &ValidatedCluster) -> Result<(), StepError> {
-    if cluster.users.is_none() {
-        return Ok(());
-    }
-    let name = secret::operator_name(&cluster.name);
-    let found = get(context, &cluster.namespace, &name).await?;
-    let Some(own) = found.filter(|found| meta::is_own(cluster, &found.metadata)) else {
-        return Ok(());
-    };
-    let recorded = own.annotations().get(names::ANNOTATION_USERS);
-    let recorded = Vec::from_iter(recorded.iter().flat_map(|all| all.split_terminator(',')));
-    let current = Vec::from_iter(cluster.user_names());
-    if recorded == current {
-        return Ok(());
-    }
-    for user in recorded.iter().filter(|user| !current.contains(user)) {
-        delete_own::<Secret>(context, cluster, &secret::user_name(&cluster.name, user)).await?;
-    }
-    let annotations = json!({names::ANNOTATION_USERS: current.join(",")});
-    let metadata = json!({"uid": own.uid(), "annotations": annotations});
-    Ok(adopt::patch::<Secret>(context, cluster, "annotate", &name, metadata).await?)
-}
-
-/// Renews the declared users' certificates, and with `may_create` also issues their first.
-async fn user_leaves(
-    context: &Context,
-    cluster: &ValidatedCluster,
-    authority: &Authority,
-    may_create: bool,
-    outcome: &mut ApplyOutcome,
-) {
-    for user in cluster.user_names() {
-        let name = secret::user_name(&cluster.name, user);
-        if !may_create && outcome.check(exists(context, cluster, &name).await) != Some(true) {
-            continue;
-        }
-        let own = leaf(context, cluster, authority, &name, &Subject::User(user)).await;
-        outcome.record(Impact::Clients, own);
-    }
-}
-
 /// Whether there is a Secret `name` that is not an earlier cluster's.
-async fn exists(
+pub(super) async fn exists(
     context: &Context,
     cluster: &ValidatedCluster,
     name: &str,
@@ -371,7 +376,7 @@ async fn leaf(
 }
 
 /// Returns the Secret `name`, and whether it had to be issued.
-async fn ensure_secret(
+pub(super) async fn ensure_secret(
     context: &Context,
     cluster: &ValidatedCluster,
     name: &str,
@@ -389,7 +394,8 @@ async fn ensure_secret(
             "the existing one belongs to an earlier cluster".to_owned()
         }
         Some(secret) => match renewal(&secret, now) {
-            None => return Ok((secret, false)),
+            None if !has_lost_labels(cluster, &secret) => return Ok((secret, false)),
+            None => "its labels were changed".to_owned(),
             Some(renewal) => renewal.to_string(),
         },
         None => "none exists".to_owned(),
@@ -410,6 +416,14 @@ async fn ensure_secret(
         }
     })?;
     Ok((secret, true))
+}
+
+/// Whether `secret` is the cluster's, but no longer has the labels by which the operator watches it.
+fn has_lost_labels(cluster: &ValidatedCluster, secret: &Secret) -> bool {
+    let label = |key: &str| secret.labels().get(key).map(String::as_str);
+    meta::is_own(cluster, &secret.metadata)
+        && (label(names::LABEL_CLUSTER) != Some(&cluster.name)
+            || label(meta::LABEL_MANAGED_BY) != Some(names::MANAGED_BY))
 }
 
 #[cfg(test)]

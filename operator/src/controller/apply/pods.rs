@@ -57,6 +57,8 @@ pub(super) async fn create(
         Revision::Desired => Revision::LastHealthy,
         Revision::LastHealthy => Revision::Desired,
     });
+    let is_refusal =
+        |error: &_| is_refusal(error) || matches!(error, StepError::Unprotected { .. });
     let refusal = match submit(context, planned, node, create).await {
         Err(error) if is_refusal(&error) && cluster.history.last_healthy.is_some() => error,
         result => return result,
@@ -95,6 +97,10 @@ pub(super) async fn check_replacement(
     let Err(error) = submit(context, cluster, node, Mode::Replacement).await else {
         return Ok(());
     };
+    if let StepError::Unprotected { .. } = error {
+        let (node, why) = (node.to_owned(), error.to_string());
+        return Err(StepError::PodCannotStart { node, why });
+    }
     let Some(why) = refusal_message(&error) else {
         return Err(error);
     };
@@ -113,6 +119,7 @@ async fn submit(
     node: &str,
     mode: Mode,
 ) -> Result<(), StepError> {
+    super::policies::check_pod(context, cluster, node).await?;
     let volume = volume_of(context, cluster, node);
     let affinity = match &volume {
         Some(volume) => match volume_affinity(context, volume).await {

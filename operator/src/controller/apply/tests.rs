@@ -622,7 +622,7 @@ async fn ca_rotation_step_uses_compare_and_swap() {
         &issue(&Subject::Operator),
     );
     let run = tokio::spawn(async move {
-        pki::ensure_all(&context, &cluster(), &[], false)
+        pki::ensure_all(&context, &cluster(), &[], &users::UsersWork::default())
             .await
             .map(|_| ())
     });

@@ -2,6 +2,7 @@
 //! recorded view is always read live. Lookups are by name, so that a reconcile costs the same
 //! however many clusters exist.
 
+mod guards;
 mod objects;
 mod parsed;
 mod prune;
@@ -37,6 +38,7 @@ use crate::k8s::sanitize::ANNOTATION_OMITTED;
 use crate::key::Key;
 use crate::limits::CHANGES_QUEUED_MAX;
 
+use guards::Guards;
 use relays::Relays;
 use stores::{NameIndex, Scoped, cluster_of};
 use synced::SyncTracker;
@@ -56,6 +58,8 @@ pub struct Caches {
     services: Scoped<Service>,
     /// The per-host relays.
     pub relays: Relays,
+    /// The operator's own Secrets and policies.
+    pub guards: Guards,
     hosts: Store<Node>,
     pods_of: NameIndex,
     pvcs_of: NameIndex,
@@ -139,6 +143,7 @@ impl Caches {
             hosts: watch.hosts(hosts_version.clone()),
             services: services(&watch, &own, services_of.clone()),
             relays: Relays::start(&watch, &own),
+            guards: Guards::start(&watch, &own),
             pods_of,
             pvcs_of,
             services_of,

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
-use kube::core::DeserializeGuard;
+use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 use standby_api::{StandbyCluster, StandbyView, names};
@@ -35,6 +35,25 @@ pub(super) trait Prune:
 impl Prune for DeserializeGuard<StandbyCluster> {}
 
 impl Prune for DeserializeGuard<StandbyView> {}
+
+/// Keeps the name, the cluster's label and the `resourceVersion`.
+impl<K> Prune for PartialObjectMeta<K>
+where
+    K: Resource<DynamicType = ()> + Clone + Debug + Send + Sync + 'static,
+{
+    fn prune(&mut self) {
+        let labels = self.metadata.labels.take();
+        let cluster = labels.and_then(|mut all| all.remove_entry(names::LABEL_CLUSTER));
+        self.types = None;
+        self.metadata = ObjectMeta {
+            labels: cluster.map(|label| [label].into()),
+            name: self.metadata.name.take(),
+            namespace: self.metadata.namespace.take(),
+            resource_version: self.metadata.resource_version.take(),
+            ..ObjectMeta::default()
+        };
+    }
+}
 
 impl Prune for PersistentVolumeClaim {
     fn prune(&mut self) {

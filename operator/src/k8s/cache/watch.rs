@@ -33,7 +33,7 @@ use crate::limits::{API_LIST_MS, API_LIST_PAGE_OBJECTS, WATCH_SECONDS, ms};
 /// A change notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// This cluster's resource, view, pods, PVCs, Services, relay or read-write slice changed.
+    /// This cluster's resource, view, pods, PVCs, Services, Secrets, policies, relay or read-write slice changed.
     Cluster(Key),
     /// A host changed in a way that affects readiness or scheduling.
     Host,

@@ -180,3 +180,34 @@ proptest! {
         }
     }
 }
+
+proptest! {
+    #[test]
+    fn a_narrowing_list_leaves_what_both_lists_permit(
+        prefixes in prop::array::uniform4(prop::collection::vec("[ab]{1,2}", 0..3)),
+    ) {
+        let [old, new] = [0, 2].map(|at| User {
+            name: "u".into(),
+            read: prefixes[at].clone(),
+            read_write: prefixes[at + 1].clone(),
+            is_api_server: false,
+        });
+        let [mut store, mut wanted] = [AuthStore::default(), AuthStore::default()];
+        apply(&mut store, &[old, user("gone", &["a"], &[])], false);
+        let list = [new, user("added", &["a"], &[])];
+        apply(&mut wanted, &list, false);
+        let before = store.clone();
+        let planned = store.changes_within(&list);
+        change(&mut store, planned);
+        prop_assert_eq!(store.changes_within(&list), []);
+        prop_assert!(is_admin(&store, CLIENT));
+        for name in ["u", "gone", "added"] {
+            for key in ["a", "aa", "aaa", "ab", "b", "ba", "bb"] {
+                for permission in [Use::Read, Use::Write] {
+                    let may = |store| may(store, name, permission, key);
+                    prop_assert_eq!(may(&store), may(&before) && may(&wanted), "{} {}", name, key);
+                }
+            }
+        }
+    }
+}

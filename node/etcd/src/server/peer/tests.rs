@@ -4,7 +4,7 @@ fn peer(name: &str, is_node: bool) -> Peer {
     Peer::from(ClientIdentity {
         common_name: Some(name.to_owned()),
         is_node,
-        is_declared: name == "shop",
+        credential: (name == "shop").then(Credential::default),
     })
 }
 

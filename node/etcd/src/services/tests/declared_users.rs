@@ -1,5 +1,6 @@
 //! The primary's work on the declared users, and what they may do in the services.
 
+use standby_core::credentials::Credential;
 use standby_interface::{ClientIdentity, User, UserList, UsersStatus};
 
 use super::*;
@@ -17,7 +18,7 @@ fn peer(name: &str) -> Peer {
     Peer::from(ClientIdentity {
         common_name: Some(name.into()),
         is_node: false,
-        is_declared: ![CLIENT, "root"].contains(&name),
+        credential: (![CLIENT, "root"].contains(&name)).then(Credential::default),
     })
 }
 
@@ -41,6 +42,7 @@ impl Fixture {
             epoch: Some(self.node.role().epoch),
             users: users.collect(),
             has_other_clients: false,
+            only_narrows: false,
         };
         self.node.guard().declared_users().set(Some(list.clone()));
         list

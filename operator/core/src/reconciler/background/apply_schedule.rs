@@ -24,18 +24,39 @@ pub struct ApplySchedule {
     attempts: u32,
     /// When a deferred apply becomes due.
     deferred_until: Option<Micros>,
+    /// A hash of the versions of the Secrets and policies when the last apply began.
+    applied_versions: Option<u64>,
+    /// That hash now. Without permission to list them there is none.
+    versions: Option<u64>,
 }
 
 impl ApplySchedule {
     /// Records an apply. `rejected` is true if any object was rejected.
     pub fn record_apply(&mut self, cluster: Arc<ValidatedCluster>, rejected: bool, now: Micros) {
+        // A series of edits must not delay the next repair.
+        if !rejected && self.last_for(&cluster).is_none() {
+            self.attempts = 0;
+        }
         self.last = Some((cluster, now));
         self.rejected = rejected;
         self.attempts = self.attempts.saturating_add(1);
     }
 
+    /// Takes a hash of the versions of the cluster's Secrets and policies. Any change makes an apply due,
+    /// also the operator's own, after which the second apply writes nothing.
+    pub fn observe_versions(&mut self, versions: Option<u64>) {
+        self.versions = versions;
+        // The first list may arrive only after the first apply.
+        self.applied_versions = self.applied_versions.or(versions);
+    }
+
+    /// Records that an apply begins, which will see all changes so far.
+    pub fn begin_apply(&mut self) {
+        self.applied_versions = self.versions;
+    }
+
     /// Whether to apply the objects now: immediately after a spec change, with backoff after a
-    /// rejection or while a Service has drifted, and otherwise once per `every`. `services` has one
+    /// rejection or while an object has drifted, and otherwise once per `every`. `services` has one
     /// entry per Service: whether it matches the spec, or `None` if it is missing.
     pub fn is_due(
         &mut self,
@@ -49,8 +70,8 @@ impl ApplySchedule {
             return true;
         };
         self.services_visible |= services.iter().any(Option::is_some);
-        let changed =
-            self.services_visible && services.iter().any(|matches| *matches != Some(true));
+        let changed = self.versions != self.applied_versions
+            || (self.services_visible && services.iter().any(|matches| *matches != Some(true)));
         if !changed && !self.rejected && !self.revoking {
             // Reset the backoff only after a while, because a competing writer takes time to revert
             // the Service.

@@ -2,6 +2,7 @@
 
 use rcgen::ExtendedKeyUsagePurpose;
 use standby_api::addresses;
+use standby_core::credentials::Credential;
 use standby_core::identity;
 
 use crate::resources::limits;
@@ -31,8 +32,8 @@ pub enum Subject<'a> {
     Site(&'a str),
     /// An application.
     Client,
-    /// The declared etcd user with this name.
-    User(&'a str),
+    /// The declared etcd user with this name and credential.
+    User(&'a str, Credential),
     /// The operator, as a client of the nodes.
     Operator,
     /// The archiver's control port. It is no client certificate, so it opens no port of a node.
@@ -57,15 +58,26 @@ impl<'a> Subject<'a> {
             Self::Node { .. } | Self::Feed | Self::Operator | Self::Mirror | Self::Archiver => {
                 limits::CERTIFICATE_VALID_DAYS
             }
-            Self::Client | Self::User(_) | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
+            Self::Client | Self::User(..) | Self::Site(_) => limits::CLIENT_CERTIFICATE_VALID_DAYS,
         }
     }
 
     /// The common name, which etcd takes as the name of a user.
     pub(super) fn common_name(&self) -> String {
         match self {
-            Self::User(name) => (*name).to_owned(),
+            Self::User(name, _) => (*name).to_owned(),
             _ => self.names().swap_remove(0),
+        }
+    }
+
+    /// The organizational unit, which holds a user's credential. 0.10.0 does not look at it, so a rollback
+    /// replaces no certificate.
+    pub(super) fn unit(&self) -> Option<String> {
+        match self {
+            Self::User(_, credential) if *credential != Credential::default() => {
+                Some(credential.to_string())
+            }
+            _ => None,
         }
     }
 
@@ -92,7 +104,7 @@ impl<'a> Subject<'a> {
             Self::Feed => vec![identity::FEED.to_owned()],
             Self::Site(site) => vec![format!("{site}{}", identity::SITE_SUFFIX)],
             Self::Client => vec![identity::CLIENT.to_owned()],
-            Self::User(name) => vec![format!("{name}{}", identity::USER_SUFFIX)],
+            Self::User(name, _) => vec![format!("{name}{}", identity::USER_SUFFIX)],
             Self::Operator => vec![identity::OPERATOR.to_owned()],
             Self::Archiver => vec![identity::ARCHIVER.to_owned()],
             Self::Mirror => vec![identity::MIRROR.to_owned()],
@@ -105,7 +117,7 @@ impl<'a> Subject<'a> {
             Self::Feed => "feed",
             Self::Site(_) => "site",
             Self::Client => "client",
-            Self::User(_) => "user",
+            Self::User(..) => "user",
             Self::Operator => "operator",
             Self::Archiver => "archiver",
             Self::Mirror => "mirror",
@@ -121,7 +133,7 @@ impl<'a> Subject<'a> {
                 ]
             }
             Self::Feed | Self::Archiver => vec![ExtendedKeyUsagePurpose::ServerAuth],
-            Self::Client | Self::User(_) | Self::Operator | Self::Site(_) => {
+            Self::Client | Self::User(..) | Self::Operator | Self::Site(_) => {
                 vec![ExtendedKeyUsagePurpose::ClientAuth]
             }
         }

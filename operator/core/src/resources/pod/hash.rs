@@ -41,6 +41,7 @@ pub fn built_from(cluster: &ValidatedCluster) -> String {
         // The architecture follows from the image, and the others enter in their validated form.
         architecture: _,
         pinned_image: _,
+        named_resources: _,
         pod_template: _,
         etcd: _,
         zeo: _,

@@ -47,7 +47,7 @@ fn work(actions: impl IntoIterator<Item = Action>) -> Work {
         why: "test".into(),
     };
     Work {
-        applied_users: None,
+        users: UsersWork::default(),
         status_superseded: CancellationToken::new(),
         cluster: Arc::new(cluster()),
         tls: None,

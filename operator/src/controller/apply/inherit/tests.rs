@@ -7,6 +7,7 @@ use standby_operator_core::resources::pvc;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
+use crate::controller::apply::users::UsersWork;
 use crate::controller::apply::{actions, objects, services};
 use crate::http::Readiness;
 use crate::k8s::cache::Caches;
@@ -147,7 +148,13 @@ async fn every_applied_object_has_the_label() {
     let (store, cluster) = (Store::default(), with_team("shop"));
     let context = start(&store, |_, _| false).await;
     let pods = ["db-1".to_owned()];
-    let outcome = Box::pin(actions::objects(&context, &cluster, &pods, false)).await;
+    let outcome = Box::pin(actions::objects(
+        &context,
+        &cluster,
+        &pods,
+        &UsersWork::default(),
+    ))
+    .await;
     assert!(outcome.unwrap().failed.is_none());
     actions::budget(&context, &cluster, Some(2)).await.unwrap();
     let mut all = store.lock().clone();

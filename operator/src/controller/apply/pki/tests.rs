@@ -2,12 +2,9 @@ use http::Method;
 use jiff::SignedDuration;
 use kube::ResourceExt;
 use serde_json::json;
-use standby_operator_core::spec::users::Users;
 
 use super::*;
-use crate::test_support::{
-    cluster, context, failure, key, labeled, names_in, serve, serve_echo, storing_context,
-};
+use crate::test_support::{cluster, context, failure, key, serve, serve_echo};
 
 /// A recently deleted cluster with the same name, and `deletionPolicy: Delete`.
 fn earlier() -> ValidatedCluster {
@@ -40,7 +37,8 @@ async fn ca_of_an_earlier_cluster_is_not_reused() {
 async fn missing_secret_is_not_created_while_paused() {
     let (context, mut server) = context();
     let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
-    let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
+    let run =
+        tokio::spawn(async move { renew(&context, &cluster(), &[], &UsersWork::default()).await });
     serve(&mut server, 200, json!(secret::authority(&cluster(), &ca))).await;
     let (method, _) = serve(&mut server, 404, failure(404, "NotFound")).await;
     assert_eq!(method, Method::GET);
@@ -68,8 +66,9 @@ async fn certificates_of_a_paused_cluster_are_renewed_before_they_expire() {
         "db-operator-tls".into(),
         &issue(&Subject::Operator, now)
     ));
-    let run = tokio::spawn(async move { renew(&context, &cluster(), &[]).await });
-    for secret in [&stored, &client, &operator, &stored, &client] {
+    let run =
+        tokio::spawn(async move { renew(&context, &cluster(), &[], &UsersWork::default()).await });
+    for secret in [&stored, &operator, &stored, &client, &client] {
         serve(&mut server, 200, secret.clone()).await;
     }
     let (method, _) = serve(&mut server, 200, client).await;
@@ -156,8 +155,9 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
         "db-operator-tls".into(),
         &issue(&Subject::Operator)
     ));
-    let run =
-        tokio::spawn(async move { ensure_all(&context, &home, &["db-1".into()], false).await });
+    let run = tokio::spawn(async move {
+        ensure_all(&context, &home, &["db-1".into()], &UsersWork::default()).await
+    });
     for stored in before_feed {
         serve(&mut server, 200, json!(stored)).await;
     }
@@ -174,54 +174,4 @@ async fn a_feed_adds_certificates_from_its_own_ca() {
     assert_eq!(feed.renewal(&node, &Subject::Feed, now), None);
     assert_eq!(site.name_any(), "db-site-b");
     assert_eq!(feed.renewal(&site, &Subject::Site("b"), now), None);
-}
-
-#[tokio::test]
-async fn only_a_list_deletes_the_secrets_of_removed_users_and_no_foreign_one() {
-    let mut operator = labeled("db");
-    operator["metadata"]["annotations"] = json!({names::ANNOTATION_USERS: "gone,kept,taken"});
-    let (context, store) = storing_context(&[
-        ("secrets/db-operator-tls", operator),
-        ("secrets/db-user-gone", labeled("db")),
-        ("secrets/db-user-kept", labeled("db")),
-        ("secrets/db-user-taken", labeled("other")),
-    ]);
-    let mut cluster = cluster();
-    track_users(&context, &cluster).await.expect("no error");
-    assert_eq!(names_in(&store).len(), 4);
-
-    let list = serde_json::from_value(json!([{"name": "kept"}, {"name": "new"}])).expect("users");
-    cluster.users = Some(Arc::new(Users {
-        id: 1,
-        list,
-        has_other_clients: false,
-    }));
-    track_users(&context, &cluster).await.expect("no error");
-    let left = ["secrets/db-user-kept", "secrets/db-user-taken"];
-    assert_eq!(names_in(&store)[1..], left);
-    let operator = store.lock()["secrets/db-operator-tls"].clone();
-    let recorded = &operator["metadata"]["annotations"][names::ANNOTATION_USERS];
-    assert_eq!(recorded, "kept,new");
-}
-
-#[tokio::test]
-async fn a_user_gets_its_first_certificate_only_once_the_store_has_it() {
-    let mut cluster = cluster();
-    let list = serde_json::from_value(json!([{"name": "new"}, {"name": "old"}])).expect("users");
-    cluster.users = Some(Arc::new(Users {
-        id: 1,
-        list,
-        has_other_clients: false,
-    }));
-    let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
-    let (context, store) = storing_context(&[("secrets/db-user-old", labeled("db"))]);
-    for (has_users, expected) in [(false, 1), (true, 2)] {
-        let mut outcome = ApplyOutcome::default();
-        user_leaves(&context, &cluster, &ca, has_users, &mut outcome).await;
-        assert!(
-            outcome.failed.is_none() && outcome.issued_any,
-            "{outcome:?}"
-        );
-        assert_eq!(names_in(&store).len(), expected);
-    }
 }
