@@ -12,6 +12,7 @@
 #[macro_use]
 pub mod reasons;
 
+pub mod access;
 pub mod addresses;
 pub mod backup;
 mod cluster;

@@ -19,6 +19,7 @@ use standby_api::{
     StandbyCluster, StandbyClusterStatus, UpgradeStatus,
 };
 
+use crate::access::Access;
 use crate::addresses::Addresses;
 use crate::cluster::{backup_spec, condition, fenced_nodes, is_paused, matches_value};
 use crate::error::{Error, Result};
@@ -153,6 +154,8 @@ pub struct StatusDocument {
     pub operators: Option<Vec<OperatorDocument>>,
     /// Where clients connect.
     pub addresses: Addresses,
+    /// Which clients are admitted.
+    pub access: Access,
     /// Client configuration, for interfaces whose clients need more than an address.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub clients: Vec<Snippet>,
@@ -173,6 +176,7 @@ impl StatusDocument {
             current: status.observed_generation == cluster.metadata.generation,
             operators,
             addresses: Addresses::of(cluster),
+            access: Access::of(cluster),
             clients: cluster.spec.interface.profile().client_snippets(cluster),
             status,
         }

@@ -1,6 +1,6 @@
 //! Validates the Services, and decides which clients may reach them.
 
-use standby_api::{Client, Interface, NetworkSource, ServiceOptions, StandbyClusterSpec};
+use standby_api::{Interface, NetworkSource, ServiceOptions, StandbyClusterSpec, access};
 
 use super::invalid::Invalid;
 use super::metadata::check_reserved;
@@ -15,12 +15,7 @@ impl ValidatedCluster {
         let Some(policy) = &self.network_policy else {
             return Vec::new();
         };
-        let mut specs = self.specs_in_use();
-        if !policy.clients_from.is_empty() || specs.all(Self::authenticates_clients) {
-            return policy.clients_from.clone();
-        }
-        let own_namespace = NetworkSource::default();
-        vec![own_namespace]
+        access::client_sources(policy, self.specs_in_use().all(Self::authenticates_clients))
     }
 
     /// During an update, some pods still serve by the settings of an earlier spec.
@@ -30,7 +25,8 @@ impl ValidatedCluster {
     }
 
     fn authenticates_clients(&self) -> bool {
-        self.pod.tls.client == Client::Mutual || self.pod.interface_options.root_password.is_some()
+        let has_password = self.pod.interface_options.root_password.is_some();
+        access::needs_credentials(self.pod.tls.client, has_password)
     }
 }
 

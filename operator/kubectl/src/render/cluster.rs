@@ -11,7 +11,7 @@ use standby_api::{
 };
 
 use super::table::{NONE, or_none, pairs, section, table, yes_no};
-use super::{NO_CLUSTER, Render, age, backups, locations, pending_requests};
+use super::{NO_CLUSTER, Render, access, age, backups, locations, pending_requests};
 use crate::cluster::condition;
 use crate::document::{Header, ListDocument, OperatorDocument, StatusDocument};
 use crate::request::command;
@@ -117,6 +117,7 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
     if !addresses.endpoints.is_empty() {
         rows.push(("Endpoints", addresses.endpoints.join(",")));
     }
+    rows.extend(access::rows(&document.access, &document.header.namespace));
     let backup = status.backup.as_ref();
     rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
     rows.extend(status.mirror.iter().flat_map(|mirrored| mirror(mirrored)));

@@ -1,6 +1,7 @@
 //! Renders documents as human-readable text. The current time is a parameter, so output is
 //! deterministic.
 
+mod access;
 mod backups;
 mod change;
 mod cluster;

@@ -1,5 +1,6 @@
 //! Plugin tests: output against snapshots, and API calls against an in-memory API server.
 
+mod access;
 mod archives;
 mod backups;
 mod connect;
