@@ -113,6 +113,10 @@ pub const ANNOTATION_LOSSES: &str = "standby.dev/data-loss";
 /// in their logs and snapshots. If it is absent or below 5, the level is 5.
 pub const ANNOTATION_LEVEL: &str = "standby.dev/level";
 
+/// The field manager of the plugin, and of each `kubectl annotate` that the status or the manual shows.
+/// Flux removes the fields of every manager whose name begins with `kubectl`, and so would lift a pause.
+pub const MANAGER_REQUESTS: &str = "standby-plugin";
+
 /// Finalizer that protects the `StandbyView` while its cluster exists, and the `StandbyCluster`
 /// until its volumes are released.
 pub const FINALIZER_VIEW: &str = "standby.dev/view";

@@ -1,5 +1,6 @@
 //! Checks the condition reasons, states, faults and Events in the manual against the code.
 
+mod field_manager;
 mod laptop;
 mod runbook;
 mod salvage;

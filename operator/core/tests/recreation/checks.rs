@@ -217,7 +217,7 @@ impl World {
         let sim = &mut self.kubernetes[at].sim;
         let command = command.unwrap_or_else(|| panic!("no command is offered\n{}", sim.text));
         let request = command
-            .strip_prefix("kubectl annotate standbycluster db -n shop --overwrite standby.dev/");
+            .strip_prefix("kubectl annotate standbycluster db -n shop --field-manager=standby-plugin --overwrite standby.dev/");
         let request = request.and_then(|request| request.split_once('='));
         let (name, value) = request.unwrap_or_else(|| panic!("an unknown command: {command}"));
         sim.request(name, value.trim_matches('\''));

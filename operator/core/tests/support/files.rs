@@ -1,9 +1,9 @@
-//! Reads manual pages from the repository.
+//! Reads manual pages and sources from the repository.
 
 use std::path::Path;
 
 /// The contents of all files with this extension below `directory`, relative to this crate.
-fn read_files(directory: &Path, extension: &str) -> Vec<String> {
+pub fn read_files(directory: &Path, extension: &str) -> Vec<String> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join(directory);
     let mut files = Vec::new();
     for entry in std::fs::read_dir(directory).expect("list the directory") {

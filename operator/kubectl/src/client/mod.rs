@@ -38,7 +38,7 @@ use crate::progress::ProgressLine;
 use crate::request::PodIdentity;
 
 /// The field manager of every patch.
-pub const MANAGER: &str = "kubectl-standby";
+pub const MANAGER: &str = names::MANAGER_REQUESTS;
 /// Name of the operator's leader election Lease.
 const OPERATOR_LEASE: &str = "standby-operator";
 const CLUSTERS: &str = "standbyclusters.standby.dev";

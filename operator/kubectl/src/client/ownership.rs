@@ -15,6 +15,9 @@ use crate::error::{Error, Result};
 use crate::limits::WRITE_ATTEMPTS;
 use crate::output::note;
 
+/// The field manager of the plugin up to 0.10.0, which Flux takes for kubectl's.
+const EARLIER_MANAGER: &str = "kubectl-standby";
+
 impl ApiClient {
     /// Gives up the plugin's fields of `cluster`. A failure only warns, because the request stands.
     pub(crate) async fn disown(&self, cluster: &StandbyCluster) {
@@ -43,9 +46,15 @@ impl ApiClient {
 /// removes the manifest's last one would remove them all, and so lift a fence or a pause.
 fn disowning_patch(cluster: &StandbyCluster) -> Option<Value> {
     let kept = json!({"f:metadata": {"f:annotations": {"f:standby.dev/requests": {}}}});
+    let is_of = |entry: &ManagedFieldsEntry, manager| entry.manager.as_deref() == Some(manager);
     let mut entries = cluster.managed_fields().to_vec();
+    // An earlier plugin's entry becomes this one's, which may exist only once.
+    if entries.iter().any(|entry| is_of(entry, MANAGER)) {
+        entries.retain(|entry| !is_of(entry, EARLIER_MANAGER));
+    }
     for entry in &mut entries {
-        if entry.manager.as_deref() == Some(MANAGER) {
+        if is_of(entry, MANAGER) || is_of(entry, EARLIER_MANAGER) {
+            entry.manager = Some(MANAGER.to_owned());
             entry.fields_v1 = Some(FieldsV1(kept.clone()));
         }
     }

@@ -18,12 +18,12 @@ fn git() -> Value {
 fn claim() -> Value {
     let fields = json!({"f:spec": {"f:hibernated": {}},
         "f:metadata": {"f:annotations": {".": {}, "f:standby.dev/paused": {}}}});
-    entry("kubectl-standby", "Update", &fields)
+    entry("standby-plugin", "Update", &fields)
 }
 
 fn disowned() -> Value {
     let fields = json!({"f:metadata": {"f:annotations": {"f:standby.dev/requests": {}}}});
-    json!([git(), entry("kubectl-standby", "Update", &fields)])
+    json!([git(), entry("standby-plugin", "Update", &fields)])
 }
 
 fn with_managers(managers: Value) -> Server {
@@ -73,6 +73,21 @@ async fn a_second_run_finishes_what_a_stopped_one_left() {
     assert_eq!(managers(&server), disowned());
     run(&server, "wake db").await.unwrap();
     assert_eq!(server.patches().len(), 3);
+}
+
+#[tokio::test]
+async fn the_entry_of_an_earlier_plugin_is_taken_over() {
+    let earlier = entry("kubectl-standby", "Update", &claim()["fieldsV1"]);
+    for before in [json!([git(), earlier]), json!([git(), earlier, claim()])] {
+        let mut cluster = healthy();
+        cluster["metadata"]["annotations"] = json!({"standby.dev/paused": "true"});
+        cluster["metadata"]["managedFields"] = before;
+        let server = Server::with(&[cluster]);
+        assert_eq!(run(&server, "resume db").await.unwrap().1, 0);
+        let removal = &server.patches()[0].body["metadata"]["annotations"];
+        assert_eq!(*removal, json!({"standby.dev/paused": null}));
+        assert_eq!(managers(&server), disowned());
+    }
 }
 
 #[tokio::test]

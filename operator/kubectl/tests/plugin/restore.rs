@@ -145,7 +145,7 @@ async fn the_plugin_manages_no_field_of_a_restored_cluster() {
     let server = with_secret(backed_up());
     server.with_state(|state| state.conflicts = 1);
     run(&server, "restore new --from db --apply").await.unwrap();
-    let entry = json!({"manager": "kubectl-standby", "operation": "Update",
+    let entry = json!({"manager": "standby-plugin", "operation": "Update",
         "fieldsV1": {"f:metadata": {"f:annotations": {"f:standby.dev/requests": {}}}}});
     let metadata = &stored(&server, "new").unwrap()["metadata"];
     assert_eq!(metadata["managedFields"], json!([entry]));

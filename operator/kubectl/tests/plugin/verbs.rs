@@ -198,7 +198,7 @@ async fn a_change_is_a_merge_patch_for_the_version_that_was_read() {
     assert_eq!(patches.len(), 1);
     assert_eq!(patches[0].path, format!("{CLUSTERS}/db"));
     assert_eq!(patches[0].content_type, "application/merge-patch+json");
-    assert!(patches[0].query.contains("fieldManager=kubectl-standby"));
+    assert!(patches[0].query.contains("fieldManager=standby-plugin"));
     assert_eq!(
         patches[0].body,
         json!({"metadata": {"resourceVersion": "41",

@@ -104,8 +104,10 @@ impl ManualOption {
 pub(super) fn annotate_command(observation: &Observation, annotation: &str, value: &str) -> String {
     let cluster = &observation.cluster;
     format!(
-        "kubectl annotate standbycluster {} -n {} --overwrite {annotation}='{value}'",
-        cluster.name, cluster.namespace
+        "kubectl annotate standbycluster {} -n {} --field-manager={} --overwrite {annotation}='{value}'",
+        cluster.name,
+        cluster.namespace,
+        names::MANAGER_REQUESTS
     )
 }
 
