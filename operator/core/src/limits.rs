@@ -42,6 +42,9 @@ pub const RESYNC_REPORTED_AFTER_MS: u64 = 1_000;
 /// How long the API server must refuse an object before the cluster is stalled. In a new namespace,
 /// quotas and pods are refused for a moment.
 pub const REFUSAL_STALLS_AFTER_MS: u64 = 2_000;
+/// How long after its creation a cluster waits for a Secret of the user's without being stalled. Another
+/// controller may be issuing it. This is less than Helm's default timeout, so that Helm reports a typo.
+pub const LATE_SECRET_MS: u64 = 180_000;
 /// The lowest format level. Every node image since 0.3.0 supports it, so it needs no negotiation.
 pub const LEVEL_MIN: u32 = 5;
 /// The takeover grace period: how long a new operator waits for reports before failing over in a

@@ -55,6 +55,11 @@ pub(super) fn describe(reported: &State, path: &str, store: &Store) -> State {
     State::fails(reported.reason, message)
 }
 
+/// Whether a message from [`describe`] says that a Secret of the store is missing.
+pub(super) fn lacks_secret(message: &str) -> bool {
+    message.contains(NO_SECRET)
+}
+
 /// Keeps the code and the message of an XML response. The rest has IDs that differ with each request.
 fn without_xml(message: &str) -> String {
     let Some(start) = message.find("<?xml").or_else(|| message.find("<Error>")) else {

@@ -8,15 +8,15 @@ use standby_api::backup::RestoreFallback;
 use standby_api::names::ANNOTATION_START_FROM;
 use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
-use super::failure::{ARCHIVE_STORE, describe};
+use super::failure::{ARCHIVE_STORE, describe, lacks_secret};
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State};
 use crate::model::{Exit, Recorded, StartVerdict, TaskPod};
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::rules::restore;
 use crate::spec::requests::{Candidate, StartChoice};
-use crate::status::Aspect;
 use crate::status::fields::truncate;
+use crate::status::{Aspect, late_secrets};
 
 /// The schema's maximum length of a cluster ID.
 pub(super) const ID_LENGTH_MAX: usize = 64;
@@ -220,6 +220,12 @@ impl Pass<'_> {
             .set(Aspect::Change, State::holds(Reason::RestoreFailed, message));
         self.problems
             .set(Aspect::Stall, State::fails(Reason::RestoreFailed, message));
+        let Inputs {
+            observation, plan, ..
+        } = self.inputs;
+        if lacks_secret(message) && late_secrets::is_tolerated(observation, plan) {
+            late_secrets::wait(self.problems, Reason::RestoreFailed.into(), message);
+        }
     }
 
     fn publish_restore(&mut self, state: &State) {

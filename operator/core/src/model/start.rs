@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use standby_api::backup::{ANNOTATION_RESTORE_REQUEST, Bootstrap, OnCreate};
 use standby_api::migration::MirrorPhase;
 use standby_api::{StandbyCluster, StandbyClusterStatus};
 use standby_core::lineage::Jump;
 
 use super::backup::TaskPod;
+use crate::limits;
 use crate::resources::backup::{self, Task, TaskObjects};
 use crate::resources::origin::{self, OriginRecord};
 use crate::spec::requests::Candidate;
@@ -18,6 +20,8 @@ use crate::spec::validate::ValidatedCluster;
 pub struct StartFacts {
     /// The UID of the resource.
     pub uid: String,
+    /// Its `creationTimestamp`.
+    pub created_at: Option<Timestamp>,
     /// The status does not show that this resource has had a view.
     pub is_new: bool,
     /// The view object was recorded for another resource, as when a backup tool has restored it.
@@ -106,6 +110,11 @@ impl StartFacts {
         let mirror = status.and_then(|status| status.mirror.as_ref());
         Self {
             uid: cluster.uid.clone(),
+            created_at: object
+                .metadata
+                .creation_timestamp
+                .as_ref()
+                .map(|time| time.0),
             is_new,
             has_inherited_view: false,
             on_create: backups.on_create,
@@ -121,6 +130,14 @@ impl StartFacts {
         if self.is_new {
             self.pods.clone_from(pods);
         }
+    }
+
+    /// Whether a missing Secret may be on its way. The resource's age decides, which no restart of the
+    /// operator resets.
+    pub(crate) fn tolerates_late_secrets(&self, wall: Timestamp) -> bool {
+        let limit = i128::from(limits::LATE_SECRET_MS);
+        let is_recent = |at| wall.duration_since(at).as_millis() < limit;
+        self.is_new && self.created_at.is_some_and(is_recent)
     }
 
     /// Whether the spec names data that the cluster must not start without.

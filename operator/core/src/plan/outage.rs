@@ -9,7 +9,7 @@ use crate::health::writes;
 use crate::limits;
 use crate::model::{NodeFacts, NodeRole, Observation, PhaseExt};
 use crate::rules::rollout;
-use crate::tracker::{Outage, Tracker};
+use crate::tracker::{Outage, Tracker, Writer};
 
 impl Planner<'_> {
     /// Requeues for the times at which the status says more about an outage.
@@ -46,6 +46,15 @@ pub(super) fn track(
         return;
     }
     let outage = tracker.outage.get_or_insert_with(|| Outage::new(now));
+    // The kubelet notices a late Secret only at its next attempt, so the pods need time afterwards.
+    if tracker.refusals.get(Writer::UserObjects).is_some()
+        && cluster.start.tolerates_late_secrets(observation.wall)
+    {
+        outage.note_progress(
+            "the pods wait for an object that the spec names".to_owned(),
+            now,
+        );
+    }
     for (name, facts) in &observation.nodes {
         let pod = facts.active_pod();
         if pod.is_some_and(|pod| pod.may_be_restoring() && !pod.waits_on_error()) {

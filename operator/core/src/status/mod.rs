@@ -13,6 +13,7 @@ mod groups;
 mod headline;
 mod inputs;
 mod internal_error;
+pub(crate) mod late_secrets;
 mod nodes;
 mod normalize;
 mod outage;
@@ -142,6 +143,7 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     // This follows the change, because the operator goes on with the last valid spec.
     let invalid = spec_error.map(|error| Aspect::Stall.problem(ConditionReason::Invalid, error));
     problems.list.extend(invalid);
+    late_secrets::report(inputs, &mut problems);
     if let Some(state) = groups::state(inputs) {
         problems.set(Aspect::Groups, state);
     }

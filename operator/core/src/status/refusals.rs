@@ -36,7 +36,7 @@ pub(super) fn stalling(inputs: Inputs<'_>) -> Option<String> {
     let limit = Micros::from_millis(limits::REFUSAL_STALLS_AFTER_MS);
     let worst = worst(inputs).filter(|refusal| inputs.moment.now.since(refusal.since) >= limit)?;
     let mut messages = vec![worst.message.as_str()];
-    for writer in [Writer::Objects, Writer::Budget] {
+    for writer in [Writer::Objects, Writer::Budget, Writer::UserObjects] {
         if let Some(refusal) = inputs.tracker.refusals.get(writer)
             && refusal != worst
         {

@@ -123,6 +123,8 @@ impl Tracker {
         self.trials.observe(observation, now);
         self.refusals
             .expire_checks(observation.cluster.generation, now);
+        self.refusals
+            .expire_at_start(observation.cluster.start.is_new);
         self.volume_sizes.observe(observation, now);
         self.observe_lost_pvcs(observation, now);
         self.replicas.observe(observation, now);

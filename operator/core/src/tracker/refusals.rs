@@ -27,6 +27,8 @@ pub enum Writer {
     ReadSlices,
     /// The `PodDisruptionBudget`.
     Budget,
+    /// The check of the Secrets and `ConfigMap`s that the spec names.
+    UserObjects,
     /// Everything that belongs to replica groups, or to the nodes of a replica cluster.
     Groups,
     /// The objects of an additional way to reach the cluster, apart from its slices.
@@ -91,6 +93,8 @@ pub struct Refusals {
     group_checks: BTreeMap<String, Refusal>,
     /// The generation of the spec that was last observed.
     generation: i64,
+    /// The cluster had not started when it was last observed.
+    was_new: bool,
 }
 
 impl Refusals {
@@ -136,6 +140,14 @@ impl Refusals {
             !matches!(writer, Writer::PodCheck | Writer::VolumeCheck) || is_current(refusal)
         });
         self.group_checks.retain(|_, refusal| is_current(refusal));
+    }
+
+    /// Forgets a missing object once the cluster has started, which proves that it has arrived. The next
+    /// check may be a minute away.
+    pub(super) fn expire_at_start(&mut self, is_new: bool) {
+        if std::mem::replace(&mut self.was_new, is_new) && !is_new {
+            self.clear(Writer::UserObjects);
+        }
     }
 
     /// Since when the creation of the pod `name` has been refused, if it is.

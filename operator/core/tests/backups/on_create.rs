@@ -1,10 +1,14 @@
 //! The survey of a new cluster's store: it starts empty only if that was listed and has no archive.
 
+use std::time::Duration;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use standby_api::names::ANNOTATION_FENCE;
 use standby_api::reasons::EventReason;
 use standby_core::Position;
 use standby_operator_core::backup::TaskAction;
+use standby_operator_core::limits::LATE_SECRET_MS;
 use standby_operator_core::model::{Action, ArchivedRange, Recorded, TaskPod};
 use standby_operator_core::resources::backup::Task;
 
@@ -249,4 +253,24 @@ fn pruned_cluster_that_started_empty_warns_of_the_earlier_archive() {
     world.report = Some(report);
     world.pass();
     assert_eq!(world.condition("EarlierArchive"), "");
+}
+
+#[test]
+fn a_new_cluster_waits_for_the_stores_secret_but_not_for_other_failures() {
+    let failing = |message: &str| {
+        let mut world = listing(spec());
+        world.resource.metadata.creation_timestamp = Some(Time(world.observation.wall));
+        let result = json!({"reason": "InvalidConfiguration", "message": message});
+        world.exit(Task::Survey, 1, &result);
+        world.pass();
+        world
+    };
+    failing("--url: no such scheme").assert_condition("Stalled", "True RestoreFailed");
+    let mut world = failing("the credentials lack AWS_ACCESS_KEY_ID; they have []. Give it");
+    world.assert_condition("Stalled", "False Progressing");
+    world.assert_condition("Reconciling", "True RestoreFailed");
+    world.observation.wall += Duration::from_millis(LATE_SECRET_MS);
+    world.pass();
+    world.assert_condition("Stalled", "True RestoreFailed");
+    assert!(world.condition("Stalled").contains("(Secret s3)"));
 }

@@ -8,6 +8,7 @@ mod expiring_hosts;
 mod faults;
 mod forwarding;
 mod groups;
+mod late_secrets;
 mod lifecycle;
 mod lost_volumes;
 mod outages;

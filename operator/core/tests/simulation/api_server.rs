@@ -183,8 +183,8 @@ impl Sim {
         let problem = self.missing_user_object(self.spec());
         let refusals = self.operator.reconciler.refusals();
         match problem {
-            Some(problem) => refusals.refused(Writer::Objects, Impact::Indirect, problem, now),
-            None => refusals.clear(Writer::Objects),
+            Some(problem) => refusals.refused(Writer::UserObjects, Impact::Indirect, problem, now),
+            None => refusals.clear(Writer::UserObjects),
         }
     }
 

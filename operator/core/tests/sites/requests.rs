@@ -1,11 +1,13 @@
 //! Wrong requests and broken links are named, and change nothing.
 
 use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::json;
 use standby_api::OrderOutcome;
 use standby_api::reasons::{EventReason, SiteReason};
 use standby_api::site::{SiteRole, Token};
 use standby_core::ClusterId;
+use standby_operator_core::limits::LATE_SECRET_MS;
 use standby_operator_core::model::FeedReport;
 
 use super::World;
@@ -145,6 +147,23 @@ fn every_failure_of_the_feed_is_named_and_costs_no_volume() {
         assert_eq!(world.b.condition("Replicating"), format!("False/{reason}"));
         assert_eq!(world.b.condition("Stalled"), "True/SiteLinkBroken");
         assert_eq!(world.b.pvc_deletions.len(), 0);
+    }
+}
+
+#[test]
+fn a_new_replica_cluster_waits_for_its_secret() {
+    let mut world = World::new();
+    let created = Time(world.b.operator.moment().wall);
+    world.b.resource.metadata.creation_timestamp = Some(created);
+    for (millis, condition) in [(0, "Reconciling"), (LATE_SECRET_MS, "Stalled")] {
+        world.b.advance(millis);
+        for _ in 0..5 {
+            report(&mut world.b, |report| {
+                let feed = report.subscription.as_mut().expect("a subscriber");
+                (feed.failure, feed.attached) = (Some(SiteReason::SecretMissing), false);
+            });
+        }
+        assert_eq!(world.b.condition(condition), "True/SiteLinkBroken");
     }
 }
 

@@ -65,6 +65,20 @@ fn refused_pods_are_named_at_once_and_stall_the_cluster_if_it_lasts() {
 }
 
 #[test]
+fn the_start_of_a_cluster_ends_the_report_of_a_late_secret() {
+    let mut observation = observed(None);
+    observation.cluster.start.is_new = true;
+    let mut tracker = Tracker::default();
+    let (writer, now) = (Writer::UserObjects, moment(0).now);
+    (tracker.refusals).refused(writer, Impact::Indirect, "no Secret".into(), now);
+    let before = status_of(&observation, &mut tracker, None, moment(5));
+    assert_eq!(conditions(&before)[4], "Stalled=True ObjectRefused");
+    let started = observed(Some(healthy_view()));
+    let after = status_of(&started, &mut tracker, None, moment(6));
+    assert_eq!(conditions(&after)[4], "Stalled=False Progressing");
+}
+
+#[test]
 fn refusal_for_a_group_leaves_the_cluster_alone() {
     let observation = observed(Some(healthy_view()));
     let status = refused(&observation, Writer::Groups, Impact::Indirect, 5);

@@ -34,6 +34,18 @@ impl Outcomes {
             Some(None) => {}
         }
     }
+
+    /// Records the first error of the objects that derive from the spec. An object of the user's is kept
+    /// apart, because a new cluster waits for it.
+    pub(super) fn record_objects(&mut self, impact: Impact, error: Option<&StepError>) {
+        let (failed, other) = match error {
+            Some(StepError::UserObject { .. }) => (Writer::UserObjects, Writer::Objects),
+            Some(error) if intervention_event(error).is_none() => return,
+            _ => (Writer::Objects, Writer::UserObjects),
+        };
+        self.record(failed, impact, error);
+        self.record(other, impact, None);
+    }
 }
 
 impl Actor {

@@ -235,7 +235,7 @@ async fn steps(context: &Context, key: &Key, work: &Work, done: &mut WorkDone) {
             }
         };
         done.outcomes
-            .record(Writer::Objects, outcome.impact, outcome.failed.as_ref());
+            .record_objects(outcome.impact, outcome.failed.as_ref());
         // These objects have their own backoff, so that a persistent rejection does not delay pods.
         if let Some(error) = &outcome.failed {
             done.report(context, "objects", error);

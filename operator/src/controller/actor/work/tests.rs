@@ -128,6 +128,29 @@ async fn rejected_service_does_not_block_other_objects() {
 }
 
 #[tokio::test]
+async fn a_missing_secret_of_the_user_is_recorded_apart_until_it_arrives() {
+    let (context, store) = storing_context("/nothing");
+    let refused = async || {
+        let mut work = work([]);
+        let name = "late".to_owned();
+        let tls = &mut Arc::make_mut(&mut work.cluster).pod.tls;
+        tls.server_secret = Some(standby_api::ServerSecret { name });
+        work.objects = Some(vec!["db-1".into()]);
+        let outcomes = run(&context, &key(), work).await.outcomes.0;
+        [Writer::Objects, Writer::UserObjects].map(|wanted| {
+            let found = outcomes.iter().find(|(writer, _)| *writer == wanted);
+            found.map(|(_, refusal)| refusal.is_some())
+        })
+    };
+    assert_eq!(refused().await, [Some(false), Some(true)]);
+    let secret =
+        json!({"metadata": {"name": "late"}, "data": {"tls.crt": "YQ==", "tls.key": "YQ=="}});
+    let path = format!("/api/v1/namespaces/{}/secrets/late", key().namespace);
+    store.lock().insert(path, secret);
+    assert_eq!(refused().await, [Some(false), Some(false)]);
+}
+
+#[tokio::test]
 async fn refusal_of_an_object_is_rated_by_what_clients_lack() {
     for (rejected, writer, expected) in [
         ("/services/db-rw", Writer::Objects, Impact::Writes),
