@@ -1,6 +1,10 @@
 # The name of the StandbyCluster. Defaults to the release's name, or in another chart to RELEASE-db.
 name: ""
 
+# Labels and annotations of the StandbyCluster itself. spec.inheritedMetadata has those of its objects.
+labels: {}
+annotations: {}
+
 # Further settings and objects for one kind of application:
 #   kamaji     Authentication, certificates from cert-manager, and a DataStore.
 #   plaintext  No TLS, for clients that have none. Only the cluster's namespace may connect, unless

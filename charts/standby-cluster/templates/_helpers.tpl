@@ -24,6 +24,24 @@ annotations:
 {{- end }}
 {{- end -}}
 
+{{/* The same with the user's labels and annotations, which may not change the chart's own. */}}
+{{- define "standby-cluster.clusterMetadata" -}}
+{{- $metadata := include "standby-cluster.metadata" . | fromYaml -}}
+{{- range $field := list "labels" "annotations" -}}
+{{- $all := get $metadata $field | default dict -}}
+{{- range $key, $value := get $.Values $field | default dict -}}
+{{- if kindIs "string" $value -}}
+{{- if and (hasKey $all $key) (ne (get $all $key) $value) -}}
+{{- fail (printf "%s must not change %s, which the chart sets to %q" $field $key (get $all $key)) -}}
+{{- end -}}
+{{- $_ := set $all $key $value -}}
+{{- $_ := set $metadata $field $all -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $metadata -}}
+{{- end -}}
+
 {{- define "standby-cluster.caSecret" -}}
 {{- .Values.kamaji.caSecret | default (printf "%s-kamaji-ca" (include "standby-cluster.name" .)) -}}
 {{- end -}}

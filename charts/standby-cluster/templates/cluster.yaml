@@ -4,6 +4,6 @@ kind: StandbyCluster
 metadata:
   name: {{ include "standby-cluster.name" . | quote }}
   namespace: {{ .Release.Namespace | quote }}
-  {{- include "standby-cluster.metadata" . | nindent 2 }}
+  {{- include "standby-cluster.clusterMetadata" . | nindent 2 }}
 spec:
   {{- include "standby-cluster.spec" . | nindent 2 }}

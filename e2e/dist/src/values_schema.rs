@@ -43,6 +43,7 @@ pub fn generate() -> String {
         field["not"] = json!({"const": true});
     }
     let text = json!({"type": "string"});
+    let texts = or_null(json!({"type": "object", "additionalProperties": or_null(text.clone())}));
     let kamaji = json!({
         "caSecret": text,
         "dataStoreName": text,
@@ -60,6 +61,8 @@ pub fn generate() -> String {
             "global": {"type": "object"},
             "enabled": {"type": "boolean"},
             "name": text,
+            "labels": texts,
+            "annotations": texts,
             "preset": {"enum": ["", "kamaji", "plaintext"]},
             "packSchedule": text,
             "spec": spec,

@@ -93,6 +93,28 @@ fn false_turns_a_default_off_and_a_null_without_a_default_is_dropped() {
 
 #[test]
 #[ignore = "needs Helm"]
+fn only_the_cluster_gets_the_users_labels_and_annotations() {
+    let text = "a: {{ .Release.Name }} #b\n- 'c'";
+    let values = format!("preset=kamaji,labels.team=yes,labels.gone=null,annotations.note={text}");
+    let rendered = objects(CHART, &values);
+    let metadata = &of_kind(&rendered, "StandbyCluster")[0]["metadata"];
+    let annotations = json!({"helm.sh/resource-policy": "keep", "note": text});
+    assert_eq!(metadata["annotations"], annotations);
+    assert_eq!(metadata["labels"]["app.kubernetes.io/instance"], "db");
+    assert_eq!(metadata["labels"].get("gone"), None);
+    let is_labeled = |object: &&Value| object["metadata"]["labels"]["team"] == "yes";
+    assert_eq!(rendered.iter().filter(is_labeled).count(), 1);
+
+    let unprotected = objects(
+        CHART,
+        "spec.deletionProtection=false,annotations.a=b,labels=null",
+    );
+    let metadata = &of_kind(&unprotected, "StandbyCluster")[0]["metadata"];
+    assert_eq!(metadata["annotations"], json!({"a": "b"}));
+}
+
+#[test]
+#[ignore = "needs Helm"]
 fn the_data_store_can_be_left_for_a_second_run() {
     let rendered = objects(CHART, "preset=kamaji,kamaji.createDataStore=false");
     let counts = ["DataStore", "Certificate"].map(|kind| of_kind(&rendered, kind).len());
@@ -178,6 +200,11 @@ fn wrong_values_are_refused_by_name() {
         ("preset=kamagi", "/preset"),
         ("presets=kamaji", "presets"),
         ("name=My_DB", "name must start with a letter"),
+        ("labels.tier=1", "/labels/tier"),
+        (
+            r"annotations.helm\.sh/resource-policy=delete",
+            "must not change helm.sh/resource-policy",
+        ),
         ("spec.instances=0", "/spec/instances"),
         ("spec.storage.sise=1Gi", "sise"),
         ("spec.storage=null", "storage"),
