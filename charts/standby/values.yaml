@@ -51,8 +51,9 @@ replicaCount: 2
 
 # The namespaces to watch for StandbyClusters. Empty means all namespaces.
 # With a list, the operator gets Roles in those namespaces only. Cluster-wide it can still read Nodes,
-# PersistentVolumes and StorageClasses, and get and patch StandbyClusters and StandbyViews by name. It
-# needs the latter to remove finalizers, because deleting a namespace also deletes the Role in it.
+# PersistentVolumes and StorageClasses, and get StandbyClusters and StandbyViews by name. Without
+# admissionPolicies, delete a namespace's clusters first: its deletion also deletes the Role in it, and
+# the operator could then no longer remove their finalizers.
 watchNamespaces: []
 
 # The log level (error, warn, info, debug or trace), or a filter such as "info,standby_operator=debug".
@@ -73,6 +74,7 @@ crds:
 
 # Install the ValidatingAdmissionPolicies that enforce spec.deletionProtection: true, false, or auto for
 # "unless crds.install and rbac.create are both false". crds.keep keeps them on uninstall too.
+# With watchNamespaces, another one confines the operator's permission to remove finalizers.
 admissionPolicies: auto
 
 # Give pods with the label standby.dev/relay-for a relay as a sidecar. This needs admissionPolicies, and

@@ -34,6 +34,14 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if an operator with watchNamespaces may patch clusters and views without a Role. RBAC
+     can grant that only for all namespaces, so it needs the policy that confines it. */}}
+{{- define "standby.outlivesRoles" -}}
+{{- if and .Values.rbac.create .Values.watchNamespaces (include "standby.admissionPolicies" .) -}}
+true
+{{- end -}}
+{{- end -}}
+
 {{/* The API version of the policy that injects relays. Empty if Kubernetes has none. Offline, Helm
      knows only the version of Kubernetes, and no kinds. If it is given none, it assumes a recent one
      that ends in .0, so such a version proves nothing. */}}

@@ -23,11 +23,14 @@ rules:
 {{- if not .Values.watchNamespaces }}
 {{ include "standby.rules" . }}
 {{- else }}
+{{- if include "standby.outlivesRoles" . }}
 # Deleting a namespace deletes the Role below, often before the finalizers of its clusters and views
-# are removed. Without this rule the namespace would stay in Terminating.
+# are removed. Without this rule the namespace would stay in Terminating. An admission policy refuses
+# every patch outside the watched namespaces.
 - apiGroups: [standby.dev]
   resources: [standbyclusters, standbyviews]
   verbs: [get, patch]
+{{- end }}
 # Check whether a namespace is being deleted, in which case its volumes cannot be retained.
 - apiGroups: [""]
   resources: [namespaces]
