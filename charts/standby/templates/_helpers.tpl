@@ -160,10 +160,12 @@ annotations:
   resources: [securitycontextconstraints]
   resourceNames: [nonroot-v2]
   verbs: [use]
-# Read and write the CA and certificates by name. RBAC cannot select Secrets by label.
+# Read and write the CA and certificates by name. RBAC cannot select Secrets by label. With list and watch,
+# the operator notices at once that one of its own Secrets was deleted or changed; it watches only the
+# metadata of those with its label.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # Limit evictions of storage pods. A single-node cluster has no budget.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
