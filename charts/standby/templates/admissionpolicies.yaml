@@ -136,6 +136,63 @@ spec:
     parameterNotFoundAction: Allow
   validationActions: [Deny]
 ---
+# Evaluated once for each StandbyCluster in the namespace of a Secret that the operator has created and
+# that is to be deleted. The feed CA is left out, because deleting it is the way to replace it.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $name }}-protect-cas
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  # With Fail, no retained CA could be deleted while the CRD is missing.
+  failurePolicy: Ignore
+  paramKind:
+    apiVersion: standby.dev/v1alpha1
+    kind: StandbyCluster
+  matchConstraints:
+    objectSelector:
+      matchLabels:
+        app.kubernetes.io/managed-by: standby-operator
+      matchExpressions:
+        - {key: standby.dev/cluster, operator: Exists}
+        - {key: standby.dev/instance, operator: DoesNotExist}
+    resourceRules:
+      - apiGroups: [""]
+        apiVersions: [v1]
+        resources: [secrets]
+        operations: [DELETE]
+  variables:
+    - name: isProtected
+      expression: >-
+        params.?spec.?deletionProtection.orValue(false) && oldObject.metadata.name == params.metadata.name + '-ca' &&
+        params.metadata.name == oldObject.metadata.labels[?'standby.dev/cluster'].orValue('')
+    # A new cluster waits until the CA of an earlier one with its name has been garbage-collected.
+    - name: isLeftOver
+      expression: >-
+        oldObject.metadata.?ownerReferences.orValue([]).exists(owner,
+          owner.kind == 'StandbyCluster' && owner.uid != params.metadata.uid)
+  validations:
+    - expression: >-
+        !variables.isProtected || variables.isLeftOver || has(namespaceObject.metadata.deletionTimestamp)
+      reason: Forbidden
+      messageExpression: >-
+        'Secret ' + oldObject.metadata.name + ' is the CA of StandbyCluster ' + params.metadata.name +
+        ', which has spec.deletionProtection. To allow its deletion, run: ' +
+        'kubectl -n ' + params.metadata.namespace + ' patch sbc ' + params.metadata.name +
+        ' {{ $unlock }}'
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $name }}-protect-cas
+  {{- include "standby.policyMetadata" . | nindent 2 }}
+spec:
+  policyName: {{ $name }}-protect-cas
+  paramRef:
+    selector: {}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
 # Refuses nothing. Its warning is the only way to show the user of `kubectl delete` what stays.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

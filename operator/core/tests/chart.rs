@@ -135,7 +135,7 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
         let is_kept = |document: &str| document.contains("helm.sh/resource-policy: keep");
         policies.map(is_kept).collect::<Vec<_>>()
     };
-    assert_eq!(kept("default", &[]), [true; 8]);
+    assert_eq!(kept("default", &[]), [true; 10]);
     assert_eq!(
         kept("default", &["--set=admissionPolicies=false"]),
         [true; 0]
@@ -143,7 +143,7 @@ fn admission_policies_are_kept_and_skipped_only_for_an_installer_without_cluster
     assert_eq!(kept("minimal", &[]), [true; 0]);
     assert_eq!(
         kept("minimal", &["--set=admissionPolicies=true"]),
-        [true; 8]
+        [true; 10]
     );
 }
 
@@ -200,6 +200,25 @@ fn namespaced_operator_can_only_remove_finalizers_cluster_wide() {
     // would then block the deletion forever.
     let rule = "resources: [standbyclusters, standbyviews]\n  verbs: [get, patch]\n";
     assert!(roles[0].contains(rule), "{}", roles[0]);
+}
+
+#[test]
+#[ignore = "needs Helm"]
+fn the_permission_to_patch_everywhere_comes_only_with_its_policy() {
+    for (value, is_granted) in [
+        ("admissionPolicies=auto", true),
+        ("admissionPolicies=false", false),
+        ("rbac.create=false", false),
+        ("watchNamespaces=null", false),
+    ] {
+        let manifests = render("full", &["--set", value]);
+        let rule = "resources: [standbyclusters, standbyviews]\n  verbs: [get, patch]\n";
+        assert_eq!(manifests.contains(rule), is_granted, "{value}");
+        let documents = manifests.split("\n---\n");
+        let policy = Vec::from_iter(documents.filter(|text| text.contains("-confine-operator\n")));
+        assert_eq!(policy.len(), if is_granted { 2 } else { 0 }, "{value}");
+        assert!(!policy.concat().contains("resource-policy: keep"));
+    }
 }
 
 /// `helm upgrade --reuse-values` renders the chart without the defaults of new values.

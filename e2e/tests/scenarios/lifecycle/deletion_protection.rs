@@ -1,5 +1,5 @@
-//! Without an operator, the API server refuses to delete a protected cluster, its namespace or its
-//! complete copies. Deleting the CRDs cannot be refused, but afterwards the old client certificate reads every write.
+//! Without an operator, the API server refuses to delete a protected cluster, its namespace, its CA or
+//! its complete copies. Deleting the CRDs cannot be refused, but afterwards the old client certificate reads every write.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
@@ -75,6 +75,7 @@ async fn expect_refusals(env: &TestEnv, db: &Database<'_>) -> Result<()> {
     )
     .await?;
     for arguments in [
+        "secret db-ca".to_owned(),
         "sbc db --wait=false".to_owned(),
         "sbc db --wait=false --cascade=foreground".to_owned(),
         format!("--raw /apis/standby.dev/v1alpha1/namespaces/{namespace}/standbyclusters"),

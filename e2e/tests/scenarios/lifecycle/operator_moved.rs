@@ -15,7 +15,8 @@ const CONTAINERS: &str = "kubectl get pods -l standby.dev/cluster=db \
     -o 'jsonpath={.items[*].status.containerStatuses[*].containerID}'";
 const OTHER_NAMESPACE: &str = "standby-moved";
 /// The admission policies that outlive a release.
-const KEPT_POLICIES: [&str; 4] = [
+const KEPT_POLICIES: [&str; 5] = [
+    "protect-cas",
     "protect-clusters",
     "protect-namespaces",
     "protect-volumes",
