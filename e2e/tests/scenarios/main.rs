@@ -37,6 +37,7 @@ scenarios! {
     interruptions::interruptions_sample: AllFailures.without_operator().etcd_only(),
     interruptions::interruptions_all: Full.without_operator().etcd_only().timeout(interruptions::interruptions_all::TIMEOUT),
     interruptions::interruptions_planted_bugs: Full.without_operator().etcd_only().timeout(interruptions::interruptions_planted_bugs::TIMEOUT),
+    lifecycle::chart_policies: Full.without_operator().etcd_only(),
 
     // From the least to the most disruptive.
     lifecycle::install: Core,
@@ -243,6 +244,8 @@ scenarios! {
 
     storage::local_path_shared_disk: Full.timeout(support::local_path::TIMEOUT),
     storage::local_path_host_lost: Full.timeout(support::local_path::TIMEOUT),
+    lifecycle::flux_requests: Full.etcd_only(),
+    clients::cluster_chart_presets: Full.etcd_only().timeout(support::backups::TIMEOUT),
     clients::cert_manager: Full.timeout(clients::cert_manager::TIMEOUT),
     clients::cluster_chart: Full.etcd_only().timeout(clients::cluster_chart::TIMEOUT),
     clients::kamaji: Full.etcd_only().timeout(support::kamaji::TIMEOUT),

@@ -6,6 +6,7 @@ pub mod certificates_renewed;
 pub mod certificates_revoked;
 pub mod clients_partitioned;
 pub mod cluster_chart;
+pub mod cluster_chart_presets;
 pub mod cluster_chart_upgrades;
 pub mod connect;
 pub mod declared_users;
