@@ -34,6 +34,14 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty if an operator with watchNamespaces may patch clusters and views without a Role. RBAC
+     can grant that only for all namespaces, so it needs the policy that confines it. */}}
+{{- define "standby.outlivesRoles" -}}
+{{- if and .Values.rbac.create .Values.watchNamespaces (include "standby.admissionPolicies" .) -}}
+true
+{{- end -}}
+{{- end -}}
+
 {{/* The API version of the policy that injects relays. Empty if Kubernetes has none. Offline, Helm
      knows only the version of Kubernetes, and no kinds. If it is given none, it assumes a recent one
      that ends in .0, so such a version proves nothing. */}}
@@ -152,10 +160,12 @@ annotations:
   resources: [securitycontextconstraints]
   resourceNames: [nonroot-v2]
   verbs: [use]
-# Read and write the CA and certificates by name. RBAC cannot select Secrets by label.
+# Read and write the CA and certificates by name. RBAC cannot select Secrets by label. With list and watch,
+# the operator notices at once that one of its own Secrets was deleted or changed; it watches only the
+# metadata of those with its label.
 - apiGroups: [""]
   resources: [secrets]
-  verbs: [get, create, patch, delete]
+  verbs: [get, list, watch, create, patch, delete]
 # Limit evictions of storage pods. A single-node cluster has no budget.
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]

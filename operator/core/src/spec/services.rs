@@ -1,7 +1,7 @@
 //! Validates the Services, and decides which clients may reach them.
 
 use standby_api::{
-    Client, Interface, NetworkSource, ServiceOptions, ServiceType, StandbyClusterSpec,
+    Interface, NetworkSource, ServiceOptions, ServiceType, StandbyClusterSpec, access,
 };
 
 use super::invalid::Invalid;
@@ -17,11 +17,7 @@ impl ValidatedCluster {
         let Some(policy) = &self.network_policy else {
             return Vec::new();
         };
-        if !policy.clients_from.is_empty() || !self.any_pod_relies_on_policy() {
-            return policy.clients_from.clone();
-        }
-        let own_namespace = NetworkSource::default();
-        vec![own_namespace]
+        access::client_sources(policy, !self.any_pod_relies_on_policy())
     }
 
     /// During an update, some pods still serve by the settings of an earlier spec.
@@ -44,7 +40,8 @@ impl ValidatedCluster {
     }
 
     pub(crate) fn authenticates_clients(&self) -> bool {
-        self.pod.tls.client == Client::Mutual || self.pod.interface_options.root_password.is_some()
+        let has_password = self.pod.interface_options.root_password.is_some();
+        access::needs_credentials(self.pod.tls.client, has_password)
     }
 }
 
@@ -70,8 +67,7 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
             errors.extend((labels.iter()).filter_map(|(key, value)| malformed(&field, key, value)));
         }
     }
-    let needs_blocks = spec.tls.client != Client::Mutual
-        && spec.etcd.auth.is_none()
+    let needs_blocks = !access::needs_credentials(spec.tls.client, spec.etcd.auth.is_some())
         && spec.network_policy.enabled
         && blocks().next().is_none();
     for (name, template) in [

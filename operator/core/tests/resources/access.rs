@@ -8,7 +8,7 @@ use standby_operator_core::resources::credentials::StoredLedger;
 use standby_operator_core::resources::network_policy::network_policy;
 use standby_operator_core::resources::service::{self, Access};
 
-use super::*;
+use super::objects::{assert_refused, valid_with};
 
 fn exposed(tls: &str, service: &Value, sources: &Value) -> Value {
     json!({

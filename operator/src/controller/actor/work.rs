@@ -127,7 +127,7 @@ impl WorkDone {
         outcome: ApplyOutcome,
     ) -> (Arc<ValidatedCluster>, bool) {
         let failed = outcome.failed.as_ref();
-        (self.outcomes).record(Writer::Objects, outcome.impact, failed);
+        self.outcomes.record_objects(outcome.impact, failed);
         if let Some(error) = failed {
             self.report(context, "objects", error);
         }
