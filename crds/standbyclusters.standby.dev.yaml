@@ -794,6 +794,10 @@ spec:
                     items:
                       description: A user of etcd, and its permissions.
                       properties:
+                        certificateVersion:
+                          description: A new value withdraws the user's certificate within seconds, and puts another in its Secret.
+                          format: int64
+                          type: integer
                         kubeApiserverPrefix:
                           description: Grants what a kube-apiserver with this --etcd-prefix needs, such as /registry.
                           maxLength: 256
@@ -801,7 +805,7 @@ spec:
                           pattern: ^(/[^/]+)+/?$
                           type: string
                         name:
-                          description: The user's name. Its client certificate is in the Secret NAME-user-USER.
+                          description: The user's name. Its certificates are valid until it is removed, and never again.
                           maxLength: 63
                           minLength: 1
                           pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
@@ -810,7 +814,7 @@ spec:
                           - message: a user's name must not be root, nor end in -tls as the nodes' Secrets do
                             rule: self != 'root' && !self.endsWith('-tls')
                         read:
-                          description: Key prefixes that it may read and watch, such as /config/.
+                          description: Key prefixes that it may read and watch, such as /config/. They have no wildcards.
                           items:
                             maxLength: 256
                             minLength: 1
@@ -825,6 +829,30 @@ spec:
                             type: string
                           maxItems: 16
                           type: array
+                        secret:
+                          description: The Secret with the user's client certificate.
+                          properties:
+                            annotations:
+                              additionalProperties:
+                                maxLength: 4096
+                                type: string
+                              description: Additional annotations, for example to have a controller copy it to another namespace.
+                              maxProperties: 32
+                              type: object
+                            labels:
+                              additionalProperties:
+                                maxLength: 63
+                                type: string
+                              description: Additional labels.
+                              maxProperties: 32
+                              type: object
+                            name:
+                              description: Name of the Secret, in the cluster's namespace. Defaults to NAME-user-USER.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                              type: string
+                          type: object
                       required:
                       - name
                       type: object
@@ -1162,7 +1190,7 @@ spec:
                       description: A set of pods, or of addresses, that may connect.
                       properties:
                         cidr:
-                          description: A CIDR block outside the pods' network, such as 10.1.0.0/16. It must cover the address that the nodes see, which behind a NodePort or a load balancer is often that of a host.
+                          description: A CIDR block outside the pods' network, such as 10.1.0.0/16. It must cover the address that the nodes see. If clients need credentials, that is often a host's behind a NodePort or a load balancer. If they need none, it is their own.
                           maxLength: 43
                           minLength: 1
                           type: string
@@ -1512,7 +1540,7 @@ spec:
                           minLength: 1
                           type: string
                         loadBalancerSourceRanges:
-                          description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                          description: 'CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no credentials: then it admits the blocks in networkPolicy.clientsFrom.'
                           items:
                             maxLength: 43
                             minLength: 1
@@ -1609,7 +1637,7 @@ spec:
                   requests:
                     cpu: 100m
                     memory: 1Gi
-                description: Compute resources of each node. A node sizes its caches and its guards against overload from the memory limit. Any value replaces the whole default. With {}, pods get the operator's default requests, and no limit.
+                description: Compute resources of each node. A node sizes its caches and its guards against overload from the memory limit. An amount that is not named follows from the others or the default. With {}, pods get the operator's default requests, and no limit.
                 properties:
                   limits:
                     additionalProperties:
@@ -1684,7 +1712,7 @@ spec:
                         minLength: 1
                         type: string
                       loadBalancerSourceRanges:
-                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        description: 'CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no credentials: then it admits the blocks in networkPolicy.clientsFrom.'
                         items:
                           maxLength: 43
                           minLength: 1
@@ -1736,7 +1764,7 @@ spec:
                         minLength: 1
                         type: string
                       loadBalancerSourceRanges:
-                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        description: 'CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no credentials: then it admits the blocks in networkPolicy.clientsFrom.'
                         items:
                           maxLength: 43
                           minLength: 1
@@ -1788,7 +1816,7 @@ spec:
                         minLength: 1
                         type: string
                       loadBalancerSourceRanges:
-                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        description: 'CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no credentials: then it admits the blocks in networkPolicy.clientsFrom.'
                         items:
                           maxLength: 43
                           minLength: 1
@@ -1844,7 +1872,7 @@ spec:
                         minLength: 1
                         type: string
                       loadBalancerSourceRanges:
-                        description: CIDR blocks that the load balancer admits. If empty, it admits all.
+                        description: 'CIDR blocks that the load balancer admits. If empty, it admits all, unless clients need no credentials: then it admits the blocks in networkPolicy.clientsFrom.'
                         items:
                           maxLength: 43
                           minLength: 1
@@ -2073,9 +2101,6 @@ spec:
             - fieldPath: .etcd.users
               message: 'etcd.users needs tls.client: Mutual, because a certificate identifies each user'
               rule: '!has(self.etcd) || !has(self.etcd.users) || self.etcd.users.size() == 0 || self.tls.client == ''Mutual'''
-            - fieldPath: .etcd.users
-              message: 'removing etcd.users would leave the users their access: set it to [] first'
-              rule: '!has(oldSelf.etcd) || !has(oldSelf.etcd.users) || oldSelf.etcd.users.size() == 0 || (has(self.etcd) && has(self.etcd.users))'
             - fieldPath: .zeo
               message: 'zeo needs interface: Zeo'
               rule: self.interface == 'Zeo' || !has(self.zeo)
@@ -3094,6 +3119,36 @@ spec:
                 description: The synchronous standbys as one string, for kubectl get.
                 maxLength: 1024
                 type: string
+              users:
+                description: The users of spec.etcd.users.
+                items:
+                  description: The state of a declared user.
+                  properties:
+                    name:
+                      description: The user's name.
+                      maxLength: 63
+                      type: string
+                    overlapsWith:
+                      description: The first 8 other users that can read or write some of its keys.
+                      items:
+                        maxLength: 63
+                        type: string
+                      maxItems: 8
+                      type: array
+                    secretName:
+                      description: The Secret for its client certificate.
+                      maxLength: 253
+                      type: string
+                    secretReady:
+                      description: Whether that Secret holds a valid certificate.
+                      type: boolean
+                  required:
+                  - name
+                  - secretName
+                  - secretReady
+                  type: object
+                maxItems: 100
+                type: array
               why:
                 description: One-sentence explanation of the phase.
                 maxLength: 1024

@@ -170,7 +170,8 @@ annotations:
 - apiGroups: [policy]
   resources: [poddisruptionbudgets]
   verbs: [get, create, patch, delete]
-# Restrict access to storage pods, unless the cluster disables its NetworkPolicy.
+# Restrict access to storage pods, unless the cluster disables its NetworkPolicy, and notice at once that
+# a policy was deleted or changed.
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
   verbs: [get, list, watch, create, patch, delete]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use standby_api::{Client, NetworkSource};
+use standby_api::{Client, NetworkSource, UserStatus};
 
 use crate::access::{Access, Credentials};
 
@@ -16,6 +16,23 @@ pub(super) fn rows(access: &Access, namespace: &str) -> [(&'static str, String);
     let needed = Vec::from_iter(access.credentials.iter().map(credentials));
     let needed = needed.join("; until the pods are updated, some ask for ");
     [("Admits", from), ("Credentials", needed)]
+}
+
+/// The row of the declared users, if there are any.
+pub(super) fn users(users: &[UserStatus]) -> Option<(&'static str, String)> {
+    let describe = |user: &UserStatus| {
+        let pending = if user.secret_ready { "" } else { " pending" };
+        let overlaps = match user.overlaps_with.as_slice() {
+            [] => String::new(),
+            others => format!("; shares keys with {}", others.join(", ")),
+        };
+        format!(
+            "{} (Secret {}{pending}{overlaps})",
+            user.name, user.secret_name
+        )
+    };
+    let all = Vec::from_iter(users.iter().map(describe));
+    (!all.is_empty()).then(|| ("Users", all.join(", ")))
 }
 
 fn source(source: &NetworkSource, own_namespace: &str) -> String {

@@ -118,6 +118,7 @@ fn summary(document: &StatusDocument, now: Timestamp) -> String {
         rows.push(("Endpoints", addresses.endpoints.join(",")));
     }
     rows.extend(access::rows(&document.access, &document.header.namespace));
+    rows.extend(access::users(&status.users));
     let backup = status.backup.as_ref();
     rows.extend(backup.map(|backup| ("Backup", backups::summary(backup, now))));
     rows.extend(status.mirror.iter().flat_map(|mirrored| mirror(mirrored)));

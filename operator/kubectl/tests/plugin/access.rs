@@ -80,3 +80,16 @@ fn pods_of_an_earlier_spec_keep_the_policy_closed() {
         assert_eq!(rows(&cluster), expected);
     }
 }
+
+#[test]
+fn the_users_are_listed_with_their_secrets_and_overlaps() {
+    let mut cluster = healthy();
+    cluster["status"]["users"] = json!([
+        {"name": "audit", "secretName": "db-user-audit", "secretReady": false, "overlapsWith": ["shop"]},
+        {"name": "shop", "secretName": "shop-etcd", "secretReady": true},
+    ]);
+    let text = status(&cluster).render(now());
+    let row =
+        "audit (Secret db-user-audit pending; shares keys with shop), shop (Secret shop-etcd)";
+    assert!(text.contains(row), "{text}");
+}

@@ -1,13 +1,18 @@
-//! What serves while a `NetworkPolicy` or a Secret is missing, refused or changed.
+//! What serves while a `NetworkPolicy` or a Secret is missing, refused, changed or of the last release.
 
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
+use standby_core::credentials::Credential;
+use standby_operator_core::resources::pki::{Authority, Subject};
+use standby_operator_core::resources::secret;
+use standby_operator_core::spec::validate::{Settings, validate};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::client::PORT;
+use super::client::{Access, Client, PORT};
 use super::world::{NAMESPACE, NODES, World, resource};
 use crate::has_condition;
 
@@ -130,4 +135,48 @@ async fn a_users_secret_has_its_own_metadata_and_is_repaired() {
         let access = client.access(world.address(NODES[0])).await.unwrap();
         assert_eq!(access.prefixes, [true, false]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_of_the_last_release_works_until_it_is_replaced() {
+    let mut world = World::start(4).await;
+    let mut resource = resource();
+    resource["metadata"]["uid"] = json!("c0ffee");
+    resource["spec"]["etcd"] = json!({"users": [{"name": "shop", "readWrite": ["/jobs/"]}]});
+    let typed = serde_json::from_value(resource.clone()).unwrap();
+    let cluster = validate(&typed, &Settings::default(), None).unwrap();
+    let ca = Authority::new("db", NAMESPACE, Timestamp::now()).unwrap();
+    let leaf = |name: &str, subject| {
+        let issued = ca.issue(&subject, Timestamp::now()).unwrap();
+        json!(secret::leaf(&cluster, name.to_owned(), &issued))
+    };
+    let [kept, removed] = ["shop", "batch"].map(|user| {
+        leaf(
+            &format!("db-user-{user}"),
+            Subject::User(user, Credential::default()),
+        )
+    });
+    let mut operator = leaf("db-operator-tls", Subject::Operator);
+    operator["metadata"]["annotations"]["standby.dev/users"] = json!("shop");
+    for secret in [
+        json!(secret::authority(&cluster, &ca)),
+        operator,
+        kept.clone(),
+    ] {
+        world.api.store("secrets", secret);
+    }
+    let [kept, removed] = [kept, removed].map(|secret| Client::new(secret).unwrap());
+    let users = resource["spec"]["etcd"]["users"].as_array_mut().unwrap();
+    users.push(json!({"name": "batch", "readWrite": ["/jobs/"]}));
+    world.edit(&resource);
+    world.wait_for("Ready", async |world| is_ready(world)).await;
+    let primary = world.address(world.status()["primary"].as_str().unwrap());
+    assert!(world.client("db-user-shop").unwrap() == kept);
+    assert_eq!(kept.access(primary).await.unwrap().prefixes, [true, false]);
+    assert!(removed.access(primary).await.unwrap().is_refused());
+
+    resource["spec"]["etcd"]["users"][0]["certificateVersion"] = json!(2);
+    world.edit(&resource);
+    let is_refused = async |_: &World| kept.access(primary).await.is_some_and(Access::is_refused);
+    world.wait_for("the withdrawal", is_refused).await;
 }
