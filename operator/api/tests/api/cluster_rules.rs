@@ -287,7 +287,7 @@ fn every_etcd_field_is_refused_on_a_zeo_cluster() {
 }
 
 #[test]
-fn users_need_their_own_names_and_certificates_and_do_not_vanish_with_the_field() {
+fn users_need_their_own_names_and_certificates() {
     let with_etcd = |etcd: Value| cluster(&json!({ "storage": { "size": "1Gi" }, "etcd": etcd }));
     let named = |names: &[&str]| {
         let users = Vec::from_iter(names.iter().map(|name| json!({ "name": name })));

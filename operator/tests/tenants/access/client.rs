@@ -80,7 +80,7 @@ impl Client {
             .ok()?;
         match &status[9..] {
             b"200" => Some(true),
-            b"403" => Some(false),
+            b"400" | b"403" => Some(false),
             _ => None,
         }
     }
