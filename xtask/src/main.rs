@@ -11,6 +11,7 @@ mod manual;
 mod plugin;
 mod prometheus;
 mod protoc;
+mod search;
 mod test;
 
 use std::os::unix::process::CommandExt;
@@ -78,6 +79,8 @@ enum Task {
     Conformance(conformance::Suite),
     /// Run the lints and tests.
     Test(test::Options),
+    /// Run every generated test with new seeds, for a given time.
+    Search(search::Options),
 }
 
 /// Arguments for another program, which also answers `--help`.
@@ -159,6 +162,7 @@ fn run(task: Task) -> Result<()> {
         }
         Task::Conformance(suite) => conformance::run(&suite),
         Task::Test(options) => test::run(&options),
+        Task::Search(options) => search::run(&options),
     }
 }
 

@@ -6,7 +6,7 @@
 //! reason starts with `needs`. `--full` adds the remaining ignored tests.
 
 mod affected;
-mod binaries;
+pub mod binaries;
 mod jobs;
 mod journal;
 mod simulations;
@@ -74,9 +74,11 @@ pub struct Options {
 impl Options {
     /// `cargo test` for the packages of this tier. The shorter tiers only lint the benchmarks.
     fn cargo_test(&self) -> Command {
-        let mut command = whole_workspace("test");
-        command.args((!self.full).then_some("--exclude=standby-bench"));
-        command
+        if self.full {
+            whole_workspace("test")
+        } else {
+            default_tier()
+        }
     }
 
     /// A command for the e2e tests. Those beyond the core tier bound times, and need optimized images.
@@ -159,6 +161,13 @@ fn quick_tests(jobs: &mut Jobs, base: Option<&str>) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// `cargo test` for the packages of the default tier.
+pub fn default_tier() -> Command {
+    let mut command = whole_workspace("test");
+    command.arg("--exclude=standby-bench");
+    command
 }
 
 /// A cargo subcommand with the selection and the settings of the default tier.

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -54,6 +55,16 @@ impl TestBinary {
     /// Runs the binary as the current user.
     pub fn command(&self) -> Command {
         self.configure(cargo::tool(&self.executable))
+    }
+
+    /// Like [`Self::command`], under `timeout`, which ends the binary and its children after `limit`.
+    pub fn command_within(&self, limit: Duration) -> Command {
+        let mut command = cargo::tool("timeout");
+        command
+            .arg("--kill-after=10")
+            .arg(limit.as_secs_f64().to_string());
+        command.arg(&self.executable);
+        self.configure(command)
     }
 
     /// Runs the binary as an ordinary user, unless it is a system test.

@@ -361,7 +361,8 @@ fn random_run(seed: u64, mutant: Option<Mutant>) -> Counts {
 #[test]
 fn real_replicas_and_planner_refine_the_model() {
     let mut sum = Counts::default();
-    for seed in 0..SEEDS {
+    let first = std::env::var("REFINEMENT_FROM").map_or(0, |text| text.parse().expect("a seed"));
+    for seed in first..first + SEEDS {
         let counts = random_run(seed, None);
         sum.recorded_by_planner += counts.recorded_by_planner;
         sum.recorded_manually += counts.recorded_manually;

@@ -148,7 +148,8 @@ fn assert_enough_activity(report: &Report) {
     assert!(report.feed_snapshots >= hours / 4, "too few fed snapshots");
 }
 
-/// The default run, as the environment changes it; `None` after replaying one seed.
+/// The default run, as the environment changes it. Returns its report, unless the seeds were chosen: a few
+/// others need not show every kind of activity.
 fn default_run(interface: Interface, seeds: u64) -> Result<Option<Report>, Failure> {
     if let Some(seed) = env_number("SIM_SEED") {
         let options = RunOptions {
@@ -158,12 +159,13 @@ fn default_run(interface: Interface, seeds: u64) -> Result<Option<Report>, Failu
         eprintln!("{:?}", run(seed, options)?);
         return Ok(None);
     }
-    Ok(Some(if let Some(hours) = env_number("SIM_HOURS") {
+    let report = if let Some(hours) = env_number("SIM_HOURS") {
         run_seeds(interface, |_, report| whole_hours(report) >= hours)
     } else {
         let seeds = env_number("SIM_SEEDS").unwrap_or(seeds);
         run_seeds(interface, |started, _| started >= seeds)
-    }))
+    };
+    Ok(env_number("SIM_FROM").is_none().then_some(report))
 }
 
 fn assert_zeo_events(report: &Report, events: &[&str]) {

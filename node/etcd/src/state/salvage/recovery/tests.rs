@@ -257,9 +257,10 @@ fn random_command(rng: &mut StdRng, step: i64) -> Command {
 
 #[test]
 fn generated_gaps_get_only_records_that_were_written() {
-    let seeds = std::env::var("SALVAGE_SEEDS").map_or(100, |count| count.parse().unwrap());
+    let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let (first, seeds) = (setting("SALVAGE_FROM", 0), setting("SALVAGE_SEEDS", 100));
     let (mut exact, mut partial) = (0, 0);
-    for seed in 0..seeds {
+    for seed in first..first + seeds {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut commands: Vec<_> = (0..40).map(|step| random_command(&mut rng, step)).collect();
         // A client repeats its last requests.
