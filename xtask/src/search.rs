@@ -108,16 +108,16 @@ pub fn run(options: &Options) -> Result<()> {
             Outcome::Unfinished => "unfinished",
         };
         let (seconds, seeds) = (started.elapsed().as_secs(), seed..seed + generator.batch);
-        println!(
+        eprintln!(
             "{:>3}:{:02} {} {seeds:?}: {verdict}",
             seconds / 60,
             seconds % 60,
             generator.name
         );
     }
-    println!();
+    eprintln!();
     for (generator, own) in selected.iter().zip(&progress) {
-        println!(
+        eprintln!(
             "{:<20} {:>6} seeds passed in {} s",
             generator.name,
             own.passed,

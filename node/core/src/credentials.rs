@@ -48,7 +48,7 @@ impl FromStr for Credential {
 /// The valid credentials. A withdrawn one takes no space: it is absent, although its serial was issued.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
-    /// The UID of the resource that began the record. Each site has a record of its own.
+    /// Tells the record from those of other clusters. Each site has a record of its own.
     pub author: String,
     /// The highest serial so far.
     pub issued: u64,

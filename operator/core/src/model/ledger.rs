@@ -15,6 +15,9 @@ pub struct Ledger {
     pub credentials: Credentials,
     /// The last requests for a new certificate, of each user that has any.
     pub rotations: BTreeMap<String, Rotation>,
+    /// Whether a credential has ever been withdrawn.
+    #[serde(rename = "hasWithdrawn")]
+    pub has_withdrawn: bool,
     /// Whether a user has ever been declared. Until then the ledger is not stored.
     #[serde(skip)]
     pub is_used: bool,
@@ -26,11 +29,17 @@ impl Ledger {
         let users = &declared.users;
         self.is_used |= !users.is_empty();
         let credentials = &mut self.credentials;
+        self.has_withdrawn |= credentials
+            .valid
+            .keys()
+            .any(|user| !users.contains_key(user));
         (credentials.valid).retain(|user, _| users.contains_key(user));
         self.rotations.retain(|user, _| users.contains_key(user));
         for (user, rotation) in users {
             let before = self.rotations.remove(user).unwrap_or_default();
-            if rotation.is_requested_since(&before) || !credentials.valid.contains_key(user) {
+            let has_one = credentials.valid.contains_key(user);
+            if !has_one || rotation.is_requested_since(&before) {
+                self.has_withdrawn |= has_one;
                 credentials.issue(user, wall.as_microsecond().unsigned_abs());
             }
             if *rotation != Rotation::default() {

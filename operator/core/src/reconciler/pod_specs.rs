@@ -183,10 +183,16 @@ impl PodSpecs {
     }
 }
 
-/// The spec of a pod that differs from `spec` only in its image, which is all that can be read back.
+/// The spec of a pod that differs from `spec` only in its image, which is all that can be read back. It may
+/// have kept its resources as they are named.
 fn entry_from_pod(spec: &ValidatedCluster, pod: &PodFacts) -> Option<HealthyPodSpec> {
-    let mut entry = spec.pod.record(spec.group.as_ref());
-    entry.image = pod.image.clone()?;
-    let hash = built_from(&spec.with_pod_spec(&entry)?);
-    (pod.built_from == Some(hash)).then_some(entry)
+    let all = [&spec.pod.resources, &spec.pod.named_resources];
+    all.into_iter().find_map(|resources| {
+        let mut settings = spec.pod.clone();
+        settings.resources.clone_from(resources);
+        settings.image = pod.image.clone()?;
+        let entry = settings.record(spec.group.as_ref());
+        let hash = built_from(&spec.with_pod_spec(&entry)?);
+        (pod.built_from == Some(hash)).then_some(entry)
+    })
 }

@@ -69,6 +69,12 @@ impl ActiveSpec {
         self.partial
     }
 
+    /// Whether the spec in effect may lack even valid fields, because the resource could not be deserialized.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        self.partial && self.undecodable
+    }
+
     /// What is wrong with the resource's spec, as a message for the user.
     #[must_use]
     pub fn error(&self) -> Option<&str> {

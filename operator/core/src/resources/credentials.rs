@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use standby_api::names::{ANNOTATION_CREDENTIALS, ANNOTATION_USERS};
 use standby_core::credentials::Credential;
 
+use super::pki::Authority;
+use super::pod::short_hash;
 use crate::model::Ledger;
 use crate::spec::users::UserSecret;
 use crate::spec::validate::ValidatedCluster;
@@ -27,48 +29,54 @@ pub struct StoredLedger {
 }
 
 impl StoredLedger {
-    /// The value on the Secret `holder`, unless it has none. An unreadable one has no valid credential.
+    /// The value on the Secret `holder`, unless it has none. An unreadable one gives way to an empty one of
+    /// `author`.
     #[must_use]
-    pub fn read(cluster: &ValidatedCluster, holder: &ObjectMeta) -> Option<Self> {
+    pub fn read(holder: &ObjectMeta, author: &str) -> Option<Self> {
         let text = holder.annotations.as_ref()?.get(ANNOTATION_CREDENTIALS)?;
         let stored = serde_json::from_str(text).ok().filter(|stored: &Self| {
             stored.version == VERSION && stored.ledger.credentials.issued <= SERIAL_MAX
         });
-        let mut stored = stored.unwrap_or_else(|| Self::first(cluster, None));
+        let mut stored = stored.unwrap_or_else(|| Self::empty(author));
         stored.ledger.is_used = true;
         Some(stored)
+    }
+
+    fn empty(author: &str) -> Self {
+        let mut ledger = Ledger::default();
+        author.clone_into(&mut ledger.credentials.author);
+        Self {
+            version: VERSION,
+            ledger,
+            secrets: BTreeMap::new(),
+        }
     }
 
     /// The value for a cluster that has none. The certificates that 0.10.0 has issued are valid, for the
     /// users that it has listed on the `operator`'s Secret.
     #[must_use]
-    pub fn first(cluster: &ValidatedCluster, operator: Option<&ObjectMeta>) -> Self {
+    pub fn first(cluster: &ValidatedCluster, operator: Option<&ObjectMeta>, author: &str) -> Self {
         let listed = operator.and_then(|secret| secret.annotations.as_ref()?.get(ANNOTATION_USERS));
-        let mut ledger = Ledger::default();
-        ledger.credentials.author.clone_from(&cluster.uid);
-        let mut secrets = BTreeMap::new();
+        let mut first = Self::empty(author);
         for user in listed.iter().flat_map(|all| all.split_terminator(',')) {
-            ledger.is_used = true;
-            let valid = &mut ledger.credentials.valid;
+            first.ledger.is_used = true;
+            let valid = &mut first.ledger.credentials.valid;
             valid.insert(user.to_owned(), Credential::default());
             let name = UserSecret::default_name(&cluster.name, user);
-            secrets.insert(name, user.to_owned());
+            first.secrets.insert(name, user.to_owned());
         }
-        Self {
-            version: VERSION,
-            ledger,
-            secrets,
-        }
+        first
     }
+}
 
-    /// Whether the recorded Secret `name` is to be deleted. Without a valid list, only a removed user's is.
-    #[must_use]
-    pub fn is_obsolete(&self, cluster: &ValidatedCluster, name: &str) -> bool {
-        let is_declared = |user: &String| self.ledger.credentials.valid.contains_key(user);
-        let mut wanted = cluster.user_secrets().iter();
-        match cluster.users {
-            Some(_) => !wanted.any(|secret| secret.name == name && is_declared(&secret.user)),
-            None => !self.secrets.get(name).is_some_and(is_declared),
-        }
-    }
+/// The author of a new ledger. With the cluster's `own` CA, it is the same again after a restore of the
+/// objects, so that the store's copy still counts. A user's own CA outlives its ledgers, and an old store's
+/// copy must not pass for the latest.
+#[must_use]
+pub fn author(cluster: &ValidatedCluster, own: Option<&Authority>) -> String {
+    let site = cluster.sites.own_name();
+    own.map_or_else(
+        || cluster.uid.clone(),
+        |ca| short_hash(&(ca.certificate_pem(), site)),
+    )
 }

@@ -1,7 +1,8 @@
 //! Validates the Services, and decides which clients may reach them.
 
 use standby_api::{
-    Interface, NetworkSource, ServiceOptions, ServiceType, StandbyClusterSpec, access,
+    Interface, NetworkSource, ServiceOptions, ServiceTemplate, ServiceType, StandbyClusterSpec,
+    access,
 };
 
 use super::invalid::Invalid;
@@ -55,6 +56,29 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
             spec.interface,
         ));
     }
+    for (name, template) in templates(given) {
+        let field = format!("spec.services.{name}.labels");
+        check_reserved(errors, &field, &template.labels);
+        let field = format!("spec.services.{name}.loadBalancerSourceRanges");
+        check_cidrs(errors, &field, template.load_balancer_source_ranges.iter());
+    }
+    check_sources(spec, errors);
+    given.clone()
+}
+
+fn templates(given: &ServiceOptions) -> impl Iterator<Item = (&str, &ServiceTemplate)> {
+    let all = [
+        ("readWrite", &given.read_write),
+        ("readOnly", &given.read_only),
+        ("read", &given.read),
+        ("highAvailability", &given.high_availability),
+    ];
+    all.into_iter()
+        .filter_map(|(name, template)| Some((name, template.as_ref()?)))
+}
+
+/// Checks that `clientsFrom` can be written, and restricts what nothing else does.
+pub(super) fn check_sources(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) {
     let sources = || spec.network_policy.clients_from.iter();
     let blocks = || sources().filter_map(|source| source.cidr.as_ref());
     check_cidrs(errors, "spec.networkPolicy.clientsFrom[].cidr", blocks());
@@ -70,26 +94,16 @@ pub(super) fn validate(spec: &StandbyClusterSpec, errors: &mut Vec<Invalid>) -> 
     let needs_blocks = !access::needs_credentials(spec.tls.client, spec.etcd.auth.is_some())
         && spec.network_policy.enabled
         && blocks().next().is_none();
-    for (name, template) in [
-        ("readWrite", &given.read_write),
-        ("readOnly", &given.read_only),
-        ("read", &given.read),
-        ("highAvailability", &given.high_availability),
-    ] {
-        let Some(template) = template else { continue };
-        let field = format!("spec.services.{name}.labels");
-        check_reserved(errors, &field, &template.labels);
-        let field = format!("spec.services.{name}.loadBalancerSourceRanges");
-        check_cidrs(errors, &field, template.load_balancer_source_ranges.iter());
-        let is_unrestricted = template.type_ == ServiceType::LoadBalancer
-            && template.load_balancer_source_ranges.is_empty();
-        if needs_blocks && is_unrestricted {
+    for (name, template) in templates(&spec.services).filter(|_| needs_blocks) {
+        if template.type_ == ServiceType::LoadBalancer
+            && template.load_balancer_source_ranges.is_empty()
+        {
+            let field = format!("spec.services.{name}.loadBalancerSourceRanges");
             let problem = "or a cidr in spec.networkPolicy.clientsFrom must restrict the load balancer, \
                            because clients need no credentials";
             errors.push(Invalid::field(field, problem));
         }
     }
-    given.clone()
 }
 
 fn check_cidrs<'a>(

@@ -104,7 +104,7 @@ impl ValidatedCluster {
             (feed.sites).retain(|site| listed().any(|listed| listed.name == site.name));
         }
         let mut errors = Vec::new();
-        services::validate(spec, &mut errors);
+        services::check_sources(spec, &mut errors);
         if !spec.network_policy.enabled || !errors.is_empty() {
             return;
         }

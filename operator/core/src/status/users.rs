@@ -81,18 +81,26 @@ fn missing_secrets(inputs: Inputs<'_>) -> Option<Problem> {
     })
 }
 
-/// A node of 0.10.0 takes any certificate with the name of a user.
+/// A node of 0.10.0 takes any certificate with the name of a user, and takes nothing away during a pause. Only
+/// a request to replace a certificate shows that one has leaked, so only that affects `Ready`.
 fn old_image(inputs: Inputs<'_>) -> Option<Problem> {
-    let has_rotated = !inputs.tracker.access.ledger()?.rotations.is_empty();
-    let mut nodes = inputs.observation.all_nodes().filter(|_| has_rotated);
+    let ledger = inputs.tracker.access.ledger();
+    let ledger = ledger.filter(|ledger| ledger.has_withdrawn)?;
+    let mut nodes = inputs.observation.all_nodes();
     let (name, _) = nodes.find(|(_, facts)| {
         let users = facts
             .live()
             .and_then(|report| report.storage.users.as_ref());
         users.is_some_and(|users| !users.checks_credentials)
     })?;
-    let message = format!("{name} still accepts replaced certificates: its image is too old");
-    let problem = Readiness.problem(Reason::UsersNotApplied, message);
+    let problem = if ledger.rotations.is_empty() {
+        let message =
+            format!("update {name}, whose image does not refuse all withdrawn certificates");
+        Spec.problem(Reason::UsersNotApplied, message)
+    } else {
+        let message = format!("{name} still accepts replaced certificates: its image is too old");
+        Readiness.problem(Reason::UsersNotApplied, message)
+    };
     Some(problem.with_remedy("wait for the rolling update, or update spec.image"))
 }
 

@@ -26,9 +26,12 @@ fn invalid_events(driver: &Driver) -> usize {
 #[test]
 fn invalid_edit_keeps_the_last_valid_spec_and_emits_one_event() {
     let mut driver = Driver::steady();
-    let before = driver.operator.reconciler.spec().cluster().cloned();
+    let mut before = (**driver.operator.reconciler.spec().cluster().unwrap()).clone();
     driver.load(&resource("c0ffee", &invalid_spec()), None);
-    assert_eq!(driver.operator.reconciler.spec().cluster(), before.as_ref());
+    let after = driver.operator.reconciler.spec().cluster().unwrap();
+    assert!(!after.declarations.as_ref().unwrap().is_spec_valid);
+    before.declarations.clone_from(&after.declarations);
+    assert_eq!(**after, before);
     assert!(!driver.operator.reconciler.spec().is_partial());
     for expected in [1, 0] {
         driver.start();

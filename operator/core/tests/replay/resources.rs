@@ -68,7 +68,10 @@ fn a_cluster_of_the_last_release_keeps_its_pods_until_its_resources_are_edited()
         .unwrap();
     rollout.last_healthy[0].spec["resources"] = given.clone();
     let mut has_warned = false;
-    for _ in 0..2 {
+    for loses_status in [false, false, true] {
+        if loses_status {
+            sim.resource.status.as_mut().unwrap().rollout = None;
+        }
         sim.restart_operator();
         sim.settle_with(|sim| {
             has_warned |=

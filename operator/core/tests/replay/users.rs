@@ -153,3 +153,23 @@ fn a_list_that_changed_during_hibernation_applies_on_waking() {
     sim.settle_in(Phase::Healthy);
     assert_eq!(stored(&sim), ["b"]);
 }
+
+#[test]
+fn a_node_that_cannot_refuse_a_withdrawn_certificate_is_reported() {
+    let mut sim = Sim::create(3, 5);
+    sim.edit().image = Some("node:0.10.0".into());
+    declare(&mut sim, "a");
+    sim.settle_in(Phase::Healthy);
+    assert_eq!(headline(&sim), "Cluster in healthy state");
+    declare(&mut sim, "b");
+    sim.settle();
+    assert!(
+        headline(&sim).contains("withdrawn certificates"),
+        "{}",
+        headline(&sim)
+    );
+    assert_eq!(sim.condition("Ready"), "True/ClusterIsReady");
+    sim.patch(&json!({"etcd": {"users": [{"name": "b", "certificateVersion": 2}]}}));
+    sim.settle();
+    assert_eq!(sim.condition("Ready"), "False/UsersNotApplied");
+}

@@ -95,7 +95,7 @@ fn annotated(key: &str, value: &str) -> ObjectMeta {
 fn a_ledger_of_version_1_is_read_whole() {
     let text = include_str!("credentials-1.json");
     let holder = annotated(ANNOTATION_CREDENTIALS, text);
-    let stored = StoredLedger::read(&valid_with(&json!({})), &holder).unwrap();
+    let stored = StoredLedger::read(&holder, "new").unwrap();
     assert_eq!(stored.ledger.credentials.valid.len(), 2);
     assert_eq!(json!(stored), serde_json::from_str::<Value>(text).unwrap());
 }
@@ -103,11 +103,15 @@ fn a_ledger_of_version_1_is_read_whole() {
 #[test]
 fn the_certificates_of_the_last_release_are_valid_for_the_users_that_it_listed() {
     let cluster = valid_with(&json!({}));
-    let stored = StoredLedger::first(&cluster, Some(&annotated(ANNOTATION_USERS, "kube,shop")));
+    let stored = StoredLedger::first(
+        &cluster,
+        Some(&annotated(ANNOTATION_USERS, "kube,shop")),
+        "new",
+    );
     let is_valid = |user| (stored.ledger.credentials).has(user, Credential::default());
     assert!(is_valid("kube") && is_valid("shop") && !is_valid("removed"));
     assert_eq!(stored.secrets["db-user-shop"], "shop");
 
-    let damaged = StoredLedger::read(&cluster, &annotated(ANNOTATION_CREDENTIALS, "{")).unwrap();
+    let damaged = StoredLedger::read(&annotated(ANNOTATION_CREDENTIALS, "{"), "new").unwrap();
     assert!(damaged.ledger.credentials.valid.is_empty());
 }

@@ -26,7 +26,7 @@ fn default_requests_apply_to_empty_resources_and_restart_no_pod() {
     assert_eq!(resources(json!({ "resources": {} }), "db-1"), default);
     let group = json!({ "resources": {}, "replicaGroups": [{ "name": "eu" }] });
     assert_eq!(resources(group, "db-eu-1"), default);
-    let own = json!({ "limits": { "cpu": "50m" } });
+    let own = json!({ "limits": { "cpu": "50m", "memory": "2Gi" } });
     assert_eq!(resources(json!({ "resources": own }), "db-1"), own);
 }
 

@@ -253,7 +253,7 @@ impl Sim {
                 scrub: Some(disk.scrub.clone()),
                 users: Some(UsersReport {
                     applied: applied_users.map_or(0, |users| users.id),
-                    checks_credentials: true,
+                    checks_credentials: pod.image != "node:0.10.0",
                     ..UsersReport::default()
                 }),
                 ..StorageReport::default()

@@ -108,6 +108,7 @@ impl<W: Workload> World<W> {
                 ready: pod.container.running.is_some(),
                 role_label: pod.role.clone(),
                 built_from: pod.built_from.clone(),
+                needs_no_credentials: false,
                 image: None,
                 skipped_by_drain: false,
                 cordoned: pod.host.is_some_and(|host| {

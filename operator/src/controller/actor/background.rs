@@ -306,10 +306,10 @@ impl Actor {
         let objects_due = self.objects_are_due(&cluster, interval, now) || users_due;
         let renewals = &mut self.written.renewals;
         let renewals_due = paused && (renewals.is_due(&cluster, &[], interval, now) || users_due);
-        let mode = if self.reconciler.spec().is_partial() {
-            policies::Mode::NarrowExisting
-        } else {
-            policies::Mode::Narrow
+        let mode = match self.reconciler.spec() {
+            spec if spec.is_unreadable() => policies::Mode::Leave,
+            spec if spec.is_partial() => policies::Mode::NarrowExisting,
+            _ => policies::Mode::Narrow,
         };
 
         let written = &self.written;

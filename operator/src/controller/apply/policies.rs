@@ -23,6 +23,8 @@ pub enum Mode {
     Narrow,
     /// Without a valid spec: only fewer sources of clients.
     NarrowExisting,
+    /// Nothing, because the spec cannot be read. Then it is also unknown which policies are needed.
+    Leave,
 }
 
 /// The state of the policies after [`ensure`].
@@ -40,6 +42,10 @@ pub async fn ensure(context: &Context, cluster: &ValidatedCluster, mode: Mode) -
         open: Some(BTreeSet::new()),
         result: Ok(()),
     };
+    if mode == Mode::Leave {
+        checked.open = None;
+        return checked;
+    }
     if cluster.network_policy.is_none() && mode == Mode::Apply {
         checked.result = remove_managed::<NetworkPolicy>(context, cluster).await;
     }

@@ -622,9 +622,14 @@ async fn ca_rotation_step_uses_compare_and_swap() {
         &issue(&Subject::Operator),
     );
     let run = tokio::spawn(async move {
-        pki::ensure_all(&context, &cluster(), &[], &users::UsersWork::default())
-            .await
-            .map(|_| ())
+        pki::ensure_all(
+            &context,
+            &cluster(),
+            &[],
+            &super::users::UsersWork::default(),
+        )
+        .await
+        .map(|_| ())
     });
     let json = |secret: &Secret| serde_json::to_value(secret).expect("json");
     serve(&mut server, 200, json(&stored)).await;

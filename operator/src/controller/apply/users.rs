@@ -2,22 +2,24 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::ObjectMeta;
 use serde_json::json;
 use standby_api::names;
 use standby_core::credentials::Credential;
 use standby_operator_core::model::Ledger;
-use standby_operator_core::resources::credentials::StoredLedger;
+use standby_operator_core::resources::credentials::{StoredLedger, author};
 use standby_operator_core::resources::pki::{Authority, Issued, Subject};
 use standby_operator_core::resources::{meta, secret};
 use standby_operator_core::spec::users::UserSecret;
 use standby_operator_core::spec::validate::ValidatedCluster;
 use standby_operator_core::tracker::Impact;
+use tracing::info;
 
-use super::objects::{apply_over, delete_own, read_metadata};
+use super::objects::{apply_over, delete_own, merge, read_metadata};
 use super::pki::{ApplyOutcome, ensure_secret, exists};
-use super::{StepError, adopt, inherit};
+use super::{StepError, adopt, authority, inherit};
 use crate::context::Context;
 use crate::k8s::call::BACKGROUND;
 
@@ -53,7 +55,7 @@ pub(super) async fn ensure(
     if cluster.declarations.is_none() || is_unused {
         return;
     }
-    let Some((holder, found)) = outcome.check(read(context, cluster).await) else {
+    let Some((holder, found)) = outcome.check(read(context, cluster, authority).await) else {
         return;
     };
     let mut stored = found.clone();
@@ -67,11 +69,27 @@ pub(super) async fn ensure(
     let wanted = cluster.user_secrets().iter();
     let wanted =
         Vec::from_iter(wanted.filter_map(|secret| Some((secret, *valid.get(&secret.user)?))));
-    for name in found.secrets.keys() {
-        if stored.is_obsolete(cluster, name)
-            && (outcome.check(delete_own::<Secret>(context, cluster, name).await)).is_some()
-        {
+    // The recorded Secrets that the spec does not name. One whose user stays is in use until its successor exists.
+    let mut unnamed = Vec::new();
+    for (name, user) in &found.secrets {
+        if wanted.iter().any(|(secret, _)| secret.name == *name) {
+            continue;
+        }
+        let successor = wanted.iter().find(|(secret, _)| secret.user == *user);
+        let is_replaced = match successor {
+            Some((secret, _)) => outcome.check(is_issued(context, cluster, &secret.name).await),
+            None => Some(false),
+        };
+        if let Some(credential) = valid.get(user).filter(|_| is_replaced != Some(true)) {
+            unnamed.push((name, Subject::User(user, *credential)));
+        } else if (outcome.check(delete_own::<Secret>(context, cluster, name).await)).is_some() {
             stored.secrets.remove(name);
+        }
+    }
+    for (name, subject) in unnamed {
+        let renewed = renew_in_place(context, cluster, authority, name, &subject).await;
+        if let Some(renewed) = renewed.transpose() {
+            outcome.record(Impact::Clients, renewed);
         }
     }
     // A Secret is recorded before it is created, so that a later leader finds it.
@@ -98,6 +116,15 @@ pub(super) async fn ensure(
     outcome.users = Some(UsersDone { ledger, secrets });
 }
 
+async fn is_issued(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    name: &str,
+) -> Result<bool, StepError> {
+    let found = read_metadata::<Secret>(context, cluster, name, BACKGROUND).await?;
+    Ok(found.is_some_and(|found| meta::is_own(cluster, &found)))
+}
+
 fn has_ledger(holder: &ObjectMeta) -> bool {
     let annotations = holder.annotations.as_ref();
     annotations.is_some_and(|all| all.contains_key(names::ANNOTATION_CREDENTIALS))
@@ -107,23 +134,25 @@ fn has_ledger(holder: &ObjectMeta) -> bool {
 async fn read(
     context: &Context,
     cluster: &ValidatedCluster,
+    authority: &Authority,
 ) -> Result<(ObjectMeta, StoredLedger), StepError> {
     let own = async |name: String| {
         let found = read_metadata::<Secret>(context, cluster, &name, BACKGROUND).await?;
         Ok::<_, StepError>(found.filter(|found| meta::is_own(cluster, found)))
     };
     let ca = own(secret::authority_name(&cluster.name)).await?;
+    let author = author(cluster, ca.as_ref().map(|_| authority));
     if let Some(ca) = &ca
-        && let Some(stored) = StoredLedger::read(cluster, ca)
+        && let Some(stored) = StoredLedger::read(ca, &author)
     {
         return Ok((ca.clone(), stored));
     }
     let name = secret::operator_name(&cluster.name);
     let operator = own(name.clone()).await?;
-    let first = StoredLedger::first(cluster, operator.as_ref());
+    let first = StoredLedger::first(cluster, operator.as_ref(), &author);
     let holder =
         (ca.or(operator)).ok_or_else(|| StepError::Foreign(vec![format!("Secret {name}")]))?;
-    let stored = StoredLedger::read(cluster, &holder).unwrap_or(first);
+    let stored = StoredLedger::read(&holder, &author).unwrap_or(first);
     Ok((holder, stored))
 }
 
@@ -156,7 +185,7 @@ async fn leaf(
             &authority.issue(&subject, now)?,
         ))
     };
-    let (stored, is_issued) = ensure_secret(context, cluster, &wanted.name, renewal, issue).await?;
+    let (stored, is_new) = ensure_secret(context, cluster, &wanted.name, renewal, issue).await?;
     if !secret::has_user_metadata(&stored, wanted)
         && let Some(issued) = Issued::from_secret(&stored)
     {
@@ -164,7 +193,32 @@ async fn leaf(
             |secret| apply_over(context, cluster, secret, Some(&stored.metadata), BACKGROUND);
         inherit::write(cluster, &secret::user(cluster, wanted, &issued), write).await?;
     }
-    Ok((stored, is_issued))
+    Ok((stored, is_new))
+}
+
+/// Renews an existing Secret whose labels and annotations the spec no longer tells, and keeps those. Returns it
+/// with whether it had to be issued.
+async fn renew_in_place(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    authority: &Authority,
+    name: &str,
+    subject: &Subject<'_>,
+) -> Result<Option<(Secret, bool)>, StepError> {
+    let found = authority::get(context, &cluster.namespace, name).await?;
+    let Some(stored) = found.filter(|found| meta::is_own(cluster, &found.metadata)) else {
+        return Ok(None);
+    };
+    let now = Timestamp::now();
+    let Some(why) = authority.renewal(&stored, subject, now) else {
+        return Ok(Some((stored, false)));
+    };
+    info!(secret = name, %why, "issuing a certificate");
+    let new = secret::leaf(cluster, name.to_owned(), &authority.issue(subject, now)?);
+    let metadata = json!({"uid": stored.metadata.uid, "annotations": new.metadata.annotations});
+    let patch = json!({"metadata": metadata, "data": new.data});
+    merge::<Secret>(context, cluster, "renew", name, patch).await?;
+    Ok(Some((stored, true)))
 }
 
 #[cfg(test)]

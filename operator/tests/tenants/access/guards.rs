@@ -127,7 +127,19 @@ async fn a_users_secret_has_its_own_metadata_and_is_repaired() {
     };
     world.wait_for("the Secrets", is_repaired).await;
 
+    // The Secret stays until its successor exists, which a pause prevents.
     resource["spec"]["etcd"]["users"][0]["secret"] = json!({});
+    resource["spec"]["etcd"]["users"]
+        .as_array_mut()
+        .unwrap()
+        .pop();
+    resource["metadata"]["annotations"] = json!({"standby.dev/paused": "true"});
+    world.edit(&resource);
+    let has_acted = async |world: &World| world.client("db-user-audit").is_none();
+    world.wait_for("the removal", has_acted).await;
+    world.advance().await;
+    assert!(world.client("shop-etcd").is_some());
+    resource["metadata"]["annotations"] = json!({});
     world.edit(&resource);
     let is_renamed = async |world: &World| is_ready(world) && world.client("shop-etcd").is_none();
     world.wait_for("the default name", is_renamed).await;
@@ -158,11 +170,12 @@ async fn a_certificate_of_the_last_release_works_until_it_is_replaced() {
     });
     let mut operator = leaf("db-operator-tls", Subject::Operator);
     operator["metadata"]["annotations"]["standby.dev/users"] = json!("shop");
-    for secret in [
+    let released = [
         json!(secret::authority(&cluster, &ca)),
         operator,
         kept.clone(),
-    ] {
+    ];
+    for secret in released.clone() {
         world.api.store("secrets", secret);
     }
     let [kept, removed] = [kept, removed].map(|secret| Client::new(secret).unwrap());
@@ -179,4 +192,17 @@ async fn a_certificate_of_the_last_release_works_until_it_is_replaced() {
     world.edit(&resource);
     let is_refused = async |_: &World| kept.access(primary).await.is_some_and(Access::is_refused);
     world.wait_for("the withdrawal", is_refused).await;
+    world.wait_for("Ready", async |world| is_ready(world)).await;
+
+    // A backup tool restores the objects as they were before the upgrade, on the same volumes.
+    resource["metadata"]["uid"].take();
+    resource["spec"]["etcd"]["users"][0]["certificateVersion"].take();
+    world.delete_cluster().await;
+    for mut secret in released {
+        secret["metadata"]["ownerReferences"].take();
+        world.api.store("secrets", secret);
+    }
+    world.create_cluster(&resource);
+    world.wait_for("Ready", async |world| is_ready(world)).await;
+    assert!(kept.access(primary).await.unwrap().is_refused());
 }

@@ -15,7 +15,7 @@ use std::time::Instant;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 
-use self::client::{Client, Watch};
+use self::client::{Access, Client, Watch};
 use self::model::{Declaration, Event, Model, PREFIXES};
 use self::world::{NODES, World};
 use crate::{TIMEOUT, setting};
@@ -63,6 +63,9 @@ async fn no_restore_or_revert_brings_a_certificate_back() {
         Event::RaiseVersion("shop"),
         Event::DropVersion("shop"),
         Event::RestoreSecrets,
+        Event::AddWildcards,
+        Event::RestartOperator,
+        Event::Annotate("batch"),
         Event::RestoreVolumes,
         Event::RestartWithoutOperator,
         Event::Recreate { keeps_users: false },
@@ -93,15 +96,15 @@ impl Run {
         match event {
             Event::Failover => world.kill_primary().await,
             Event::RestartOperator => world.restart_operator().await,
-            Event::Recreate { .. } => world.recreate(resource, false).await,
-            Event::RestoreVolumes => world.recreate(resource, true).await,
+            Event::Recreate { .. } => world.recreate(&resource, false).await,
+            Event::RestoreVolumes => world.recreate(&resource, true).await,
             Event::SaveSecrets => world.save_secrets(),
             Event::RestoreSecrets => world.restore_secrets().await,
             Event::RestartWithoutOperator => {
                 let node = world.restart_follower_alone().await;
                 for held in self.held.iter().filter(|held| held.is_dead) {
                     let access = held.client.access(node).await;
-                    assert!(access.is_none_or(|access| access.is_refused()));
+                    assert!(access.is_none_or(Access::is_refused));
                 }
                 world.restart_operator().await;
             }
@@ -135,7 +138,7 @@ impl Run {
             for node in NODES {
                 let access = held.client.access(self.world.address(node)).await;
                 assert!(
-                    !held.is_dead || access.is_none_or(|access| access.is_refused()),
+                    !held.is_dead || access.is_none_or(Access::is_refused),
                     "the certificate of {:?} works again on {node}: {access:?}",
                     held.declaration
                 );

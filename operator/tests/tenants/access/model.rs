@@ -24,7 +24,10 @@ pub enum Event {
     Annotate(&'static str),
     /// One commit removes the user, and mistypes a time zone.
     RemoveBesideTypo(&'static str),
+    /// Corrects a typo, or mistypes a time zone.
     ToggleTypo,
+    /// Ends every prefix in `*`, which makes the list itself invalid.
+    AddWildcards,
     TogglePause,
     Failover,
     RestartOperator,
@@ -70,10 +73,13 @@ struct User {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub struct Model {
     users: BTreeMap<&'static str, User>,
     has_field: bool,
     has_typo: bool,
+    /// The typo is in the prefixes.
+    has_wildcards: bool,
     is_paused: bool,
     has_old_volumes: bool,
     saved: Option<BTreeMap<&'static str, User>>,
@@ -93,7 +99,7 @@ impl Model {
         loop {
             let user = USERS[random.random_range(0..USERS.len())];
             let is_declared = self.users.contains_key(user);
-            return match random.random_range(0..24) {
+            return match random.random_range(0..25) {
                 0..5 => Event::Declare(user, PREFIXES[random.random_range(0..PREFIXES.len())]),
                 5..8 if is_declared => Event::Remove(user),
                 8 if self.has_field => Event::RemoveAll,
@@ -114,6 +120,7 @@ impl Model {
                 21 if self.has_old_volumes => Event::RestoreVolumes,
                 22 | 23 if self.saved.is_some() && self.may_grant() => Event::RestoreSecrets,
                 22 => Event::SaveSecrets,
+                24 if !self.users.is_empty() => Event::AddWildcards,
                 _ => continue,
             };
         }
@@ -141,6 +148,7 @@ impl Model {
                 self.has_typo = true;
             }
             Event::ToggleTypo => self.has_typo ^= true,
+            Event::AddWildcards => (self.has_typo, self.has_wildcards) = (true, true),
             Event::TogglePause => self.is_paused ^= true,
             Event::Recreate { .. } | Event::RestoreVolumes => {
                 (self.has_typo, self.is_paused) = (false, false);
@@ -153,6 +161,7 @@ impl Model {
             Event::RestoreSecrets => self.repeat_forgotten_rotations(),
             Event::Failover | Event::RestartOperator | Event::RestartWithoutOperator => {}
         }
+        self.has_wildcards &= self.has_typo && !self.users.is_empty();
         let may_grant = self.may_grant();
         for user in self.users.values_mut() {
             match &mut user.granted {
@@ -194,12 +203,15 @@ impl Model {
             if let Some(value) = user.annotation {
                 annotations[format!("rotate.standby.dev/{name}")] = json!(value.to_string());
             }
-            users.push(json!({"name": name, "readWrite": [user.prefix], "certificateVersion": user.version}));
+            let prefix = user.prefix.to_owned() + if self.has_wildcards { "*" } else { "" };
+            users.push(
+                json!({"name": name, "readWrite": [prefix], "certificateVersion": user.version}),
+            );
         }
         if self.has_field {
             resource["spec"]["etcd"] = json!({"users": users});
         }
-        if self.has_typo {
+        if self.has_typo && !self.has_wildcards {
             let window =
                 json!({"schedule": "0 3 * * 6", "durationMinutes": 60, "timeZone": "Europe/Berln"});
             resource["spec"]["maintenance"] = json!({"windows": [window]});

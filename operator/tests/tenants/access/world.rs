@@ -185,9 +185,8 @@ impl World {
         address
     }
 
-    /// Deletes the cluster with all that it owns, and creates `resource`. With `restores`, that gets the volumes
-    /// as they were at the last such call without it.
-    pub async fn recreate(&mut self, resource: Value, restores: bool) {
+    /// Deletes the cluster with all that it owns, while no operator runs.
+    pub async fn delete_cluster(&mut self) {
         self.stop_operator().await;
         let owner = self.get("standbyclusters", "db")["metadata"]["uid"].take();
         self.api.remove_where(|object| {
@@ -195,6 +194,18 @@ impl World {
             metadata["uid"] == owner || metadata["ownerReferences"][0]["uid"] == owner
         });
         self.nodes.sync().await;
+    }
+
+    pub fn create_cluster(&mut self, resource: &Value) {
+        self.old_epoch = None;
+        self.edit(resource);
+        self.start_operator();
+    }
+
+    /// Replaces the cluster by `resource`. With `restores`, that gets the volumes as they were at the last such
+    /// call without it.
+    pub async fn recreate(&mut self, resource: &Value, restores: bool) {
+        self.delete_cluster().await;
         let (live, saved) = (self.nodes.volumes(), self.directory.path().join("saved"));
         let (from, to) = if restores {
             (saved, live)
@@ -207,9 +218,7 @@ impl World {
         let mut copy = Command::new("cp");
         copy.args(["--archive", "--sparse=always"]).args([from, to]);
         assert!(copy.status().unwrap().success());
-        self.old_epoch = None;
-        self.edit(&resource);
-        self.start_operator();
+        self.create_cluster(resource);
     }
 
     pub fn save_secrets(&mut self) {

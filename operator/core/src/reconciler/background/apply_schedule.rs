@@ -28,6 +28,8 @@ pub struct ApplySchedule {
     applied_versions: Option<u64>,
     /// That hash now. Without permission to list them there is none.
     versions: Option<u64>,
+    /// The number of applies in a row that a change of that hash has preceded.
+    repairs: u32,
 }
 
 impl ApplySchedule {
@@ -39,7 +41,8 @@ impl ApplySchedule {
         }
         self.last = Some((cluster, now));
         self.rejected = rejected;
-        self.attempts = self.attempts.saturating_add(1);
+        let is_attempt = rejected || self.repairs == 0;
+        self.attempts = self.attempts.saturating_add(is_attempt.into());
     }
 
     /// Takes a hash of the versions of the cluster's Secrets and policies. Any change makes an apply due,
@@ -52,7 +55,13 @@ impl ApplySchedule {
 
     /// Records that an apply begins, which will see all changes so far.
     pub fn begin_apply(&mut self) {
-        self.applied_versions = self.versions;
+        let has_changed =
+            std::mem::replace(&mut self.applied_versions, self.versions) != self.versions;
+        self.repairs = if has_changed {
+            self.repairs.saturating_add(1)
+        } else {
+            0
+        };
     }
 
     /// Whether to apply the objects now: immediately after a spec change, with backoff after a
@@ -70,17 +79,25 @@ impl ApplySchedule {
             return true;
         };
         self.services_visible |= services.iter().any(Option::is_some);
-        let changed = self.versions != self.applied_versions
-            || (self.services_visible && services.iter().any(|matches| *matches != Some(true)));
-        if !changed && !self.rejected && !self.revoking {
+        let changed =
+            self.services_visible && services.iter().any(|matches| *matches != Some(true));
+        let is_unsettled = changed || self.rejected || self.revoking;
+        // A deleted policy must not wait for the backoff of a rejected Service.
+        let repair = (self.versions != self.applied_versions)
+            .then(|| backoff(self.repairs, REAPPLY_DRIFT_MIN_MS, every));
+        let delays = is_unsettled
+            .then(|| self.backoff(every))
+            .into_iter()
+            .chain(repair);
+        let Some(delay) = delays.min() else {
             // Reset the backoff only after a while, because a competing writer takes time to revert
             // the Service.
             if now.since(at) >= Micros(every.0 / REAPPLY_BACKOFF_DIVISOR) {
-                self.attempts = 0;
+                (self.attempts, self.repairs) = (0, 0);
             }
             return now.since(at) >= every;
-        }
-        let due = at.plus(self.backoff(every));
+        };
+        let due = at.plus(delay);
         self.deferred_until = (now < due).then_some(due);
         self.deferred_until.is_none()
     }
@@ -118,11 +135,16 @@ impl ApplySchedule {
         } else {
             REAPPLY_DRIFT_MIN_MS
         };
-        let most = Micros(every.0 / REAPPLY_BACKOFF_DIVISOR);
-        let backoff = Backoff::new(Micros::from_millis(RETRY_MIN_MS), most);
-        let doubled = backoff.delay_after(self.attempts.saturating_sub(1));
-        doubled.max(Micros::from_millis(least)).min(most)
+        backoff(self.attempts, least, every)
     }
+}
+
+/// The delay after `attempts` applies, which is at least `least_ms`.
+fn backoff(attempts: u32, least_ms: u64, every: Micros) -> Micros {
+    let most = Micros(every.0 / REAPPLY_BACKOFF_DIVISOR);
+    let backoff = Backoff::new(Micros::from_millis(RETRY_MIN_MS), most);
+    let doubled = backoff.delay_after(attempts.saturating_sub(1));
+    doubled.max(Micros::from_millis(least_ms)).min(most)
 }
 
 #[cfg(test)]

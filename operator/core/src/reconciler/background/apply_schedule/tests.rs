@@ -106,3 +106,28 @@ fn rejected_objects_are_retried_with_backoff() {
     );
     assert_eq!(delays[11], EVERY.as_millis() / REAPPLY_BACKOFF_DIVISOR);
 }
+
+#[test]
+fn a_changed_secret_is_repaired_within_seconds_beside_a_rejection() {
+    let (mut schedule, cluster) = schedule(true);
+    schedule.observe_versions(Some(1));
+    for _ in 0..20 {
+        schedule.record_apply(cluster.clone(), true, at(0));
+    }
+    assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, at(5_000)));
+    schedule.observe_versions(Some(2));
+    assert!(schedule.is_due(&cluster, &IN_SYNC, EVERY, at(5_000)));
+}
+
+#[test]
+fn a_secret_that_keeps_changing_is_paced_and_is_no_contested_service() {
+    let (mut schedule, cluster) = schedule(false);
+    for version in 0..20 {
+        schedule.observe_versions(Some(version));
+        schedule.begin_apply();
+        schedule.record_apply(cluster.clone(), false, at(0));
+    }
+    schedule.observe_versions(Some(20));
+    assert!(!schedule.is_contested());
+    assert!(!schedule.is_due(&cluster, &IN_SYNC, EVERY, at(59_000)));
+}
