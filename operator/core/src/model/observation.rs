@@ -452,6 +452,18 @@ impl Observation {
         self.node(name).is_some_and(NodeFacts::is_active)
     }
 
+    /// Whether the pod `name` was created from an older spec.
+    pub(crate) fn is_outdated(&self, name: &str) -> bool {
+        let pod = self.pod(name);
+        pod.is_some_and(|pod| !self.cluster.is_current(name, pod))
+    }
+
+    /// Whether the node `name`, which has these `facts`, has a pod of the current spec.
+    pub(crate) fn has_current_spec(&self, name: &str, facts: &NodeFacts) -> bool {
+        let pod = facts.pod.as_ref();
+        pod.is_some_and(|pod| self.cluster.is_current(name, pod))
+    }
+
     /// Whether the node `name` reported holes in its history.
     pub(crate) fn has_holes(&self, name: &str) -> bool {
         let report = self.last_report(name);

@@ -6,7 +6,6 @@ use standby_core::View;
 use super::planner::Planner;
 use crate::health::compatibility::mismatches;
 use crate::model::{NodeFacts, Observation, Precondition};
-use crate::rules::rollout;
 
 impl Planner<'_> {
     /// Raises the format level to `spec.formatLevel`. It is recorded with a new epoch of the same nodes,
@@ -57,7 +56,7 @@ fn check_all_support(observation: &Observation, level: u32) -> Result<(), String
             return Err(format!("{name}, whose image does not support it"));
         }
         // Its replacement may run an older image.
-        if !observation.is_active(&name) || rollout::is_outdated(observation, &name) {
+        if !observation.is_active(&name) || observation.is_outdated(&name) {
             return Err(format!("{name}, whose pod is about to be replaced"));
         }
     }

@@ -46,7 +46,7 @@ impl Planner<'_> {
         }
         let has_failed = if let Some(pod) = &facts.pod {
             facts.is_active()
-                && !rollout::is_outdated(observation, name)
+                && !observation.is_outdated(name)
                 && !has_joined(observation, name, facts)
                 && self.blocks_writes(name, facts, pod)
         } else {
@@ -187,7 +187,7 @@ pub(super) fn add_verdicts(
         if trials.excuses(observation, name, has_failed, limit, now) {
             plan.verdicts.push((name.clone(), Verdict::Excused));
         }
-        if trials.suspected_since(name).is_some() && rollout::is_outdated(observation, name) {
+        if trials.suspected_since(name).is_some() && observation.is_outdated(name) {
             plan.requeue_within(limit);
         }
     }

@@ -11,7 +11,7 @@ use crate::health::writes;
 use crate::model::{Observation, PodFacts};
 use crate::plan::{Plan, Verdict};
 use crate::resources::pod::built_from;
-use crate::rules::rollout::{is_outdated, space, trial};
+use crate::rules::rollout::{space, trial};
 use crate::spec::last_healthy::needs_slot;
 use crate::spec::validate::ValidatedCluster;
 
@@ -136,7 +136,7 @@ impl PodSpecs {
             if observation.view_needs(name) {
                 !plan.nodes_with(Verdict::Passed).any(|node| node == name)
             } else {
-                observation.live_by_name(name).is_some() && is_outdated(observation, name)
+                observation.live_by_name(name).is_some() && observation.is_outdated(name)
             }
         };
         let step = |spec: &ValidatedCluster| {

@@ -16,8 +16,6 @@ use standby_core::Micros;
 
 use crate::limits;
 use crate::model::{Action, NodeFacts, Observation, PlannedAction, PvcFacts};
-use crate::rules::rollout::is_outdated;
-use crate::rules::rollout::trial::has_current_spec;
 use crate::spec::last_healthy::Revision;
 use crate::spec::validate::TrialState;
 
@@ -58,7 +56,7 @@ impl History {
     fn was_refused(&self, observation: &Observation, name: &str) -> bool {
         let is_refused = |facts: &NodeFacts| {
             facts.pod.iter().any(|pod| pod.uid != self.replaced_uid)
-                && !has_current_spec(observation, name, facts)
+                && !observation.has_current_spec(name, facts)
         };
         self.attempt.is_some() && observation.any_node(name).is_some_and(is_refused)
     }
@@ -119,7 +117,7 @@ impl Trials {
             if let Some(pod) = facts.active_pod()
                 && pod.uid != history.replaced_uid
                 && may_begin
-                && has_current_spec(observation, name, facts)
+                && observation.has_current_spec(name, facts)
             {
                 history.attempt = Some(Attempt {
                     since: pod.since,
@@ -191,7 +189,7 @@ impl Trials {
                 // If the node still has its old pod, the current spec was never tried.
                 let facts = observation.any_node(node);
                 let was_tried =
-                    facts.is_some_and(|facts| has_current_spec(observation, node, facts));
+                    facts.is_some_and(|facts| observation.has_current_spec(node, facts));
                 if let Some(attempt) = history.attempt.take() {
                     failed.extend((attempt.is_conclusive && was_tried).then(|| node.clone()));
                 }
@@ -244,7 +242,7 @@ impl Trials {
         if has_failed {
             history.blame = Some(Blame::default());
         }
-        let has_old_spec = facts.is_active() && is_outdated(observation, node);
+        let has_old_spec = facts.is_active() && observation.is_outdated(node);
         // Writes do not wait for the old spec, which confirms the blame.
         history
             .blame

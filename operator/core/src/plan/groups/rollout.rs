@@ -98,7 +98,7 @@ impl Planner<'_> {
     fn warn_if_group_rollout_stopped(&mut self, group: &GroupPlan, blocker: &Member) {
         let observation = self.ctx.observation;
         if blocker.state == GroupReason::MembersNotReady
-            && !rollout::is_outdated(observation, &blocker.name)
+            && !observation.is_outdated(&blocker.name)
             && let Some(pod) = observation.pod(&blocker.name)
             && observation
                 .node(&blocker.name)

@@ -189,9 +189,3 @@ fn waits_for_volume_host(facts: &NodeFacts) -> bool {
         .is_some_and(|pvc| pvc.bound_to_host.is_some());
     is_bound && facts.active_pod().is_some_and(PodFacts::is_unschedulable)
 }
-
-/// Whether the pod `name` was created from an older spec.
-pub(crate) fn is_outdated(observation: &Observation, name: &str) -> bool {
-    let pod = observation.pod(name);
-    pod.is_some_and(|pod| !observation.cluster.is_current(name, pod))
-}

@@ -1,6 +1,6 @@
 //! Which pods are due for replacement, and why.
 
-use super::availability::{is_not_running, is_outdated};
+use super::availability::is_not_running;
 use super::evacuation::Evacuation;
 use super::space;
 use super::trial::{self, Hold};
@@ -96,7 +96,7 @@ pub(crate) fn due<'a>(observation: &'a Observation, name: &'a str) -> Option<Due
     if pod.may_be_restoring() && !requested {
         return None;
     }
-    let outdated = is_outdated(observation, name);
+    let outdated = observation.is_outdated(name);
     let resize_pending = needs_remount(observation, facts);
     let hold = trial::hold(observation, name).filter(|_| outdated);
     // The pod may tolerate the taint of its expiring host, but its replacement would stay pending.
@@ -186,7 +186,7 @@ fn may_leave_host(observation: &Observation, facts: &NodeFacts) -> bool {
 fn updated_pod_is_failing(observation: &Observation, name: &str) -> bool {
     let is_failing = |other: &str, facts: &NodeFacts| {
         facts.is_active()
-            && trial::has_current_spec(observation, other, facts)
+            && observation.has_current_spec(other, facts)
             && facts.live().is_none()
             && !facts.is_host_down()
     };

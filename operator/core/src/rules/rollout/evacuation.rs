@@ -9,7 +9,6 @@
 
 use standby_core::Micros;
 
-use super::availability::is_outdated;
 use super::volumes::{check_volume_is_spare, in_replacement_order};
 use crate::model::{Observation, PvcFacts};
 use crate::rules::damage::Delay;
@@ -48,9 +47,7 @@ impl<'a> Evacuation<'a> {
             could_return: match facts.pod.as_ref().filter(|pod| pod.host.is_some()) {
                 Some(pod) if pod.cordoned => false,
                 // The next pod is like this one, whose toleration may be an admission webhook's.
-                Some(_) if desired.trial.is_rolled_back() || !is_outdated(observation, node) => {
-                    true
-                }
+                Some(_) if desired.trial.is_rolled_back() || !observation.is_outdated(node) => true,
                 _ => desired.tolerates_karpenter,
             },
         })
@@ -83,7 +80,7 @@ impl<'a> Evacuation<'a> {
 pub(crate) fn toleration_remedy(observation: &Observation, node: &str) -> &'static str {
     if observation.cluster.desired_for(node).tolerates_karpenter {
         "remove that toleration from placement.tolerations, or give it the key of another taint"
-    } else if is_outdated(observation, node) {
+    } else if observation.is_outdated(node) {
         "the spec has no such toleration, and the rolling update must reach this pod"
     } else {
         "the spec has no such toleration, so exempt the pod from the admission policy that adds it"

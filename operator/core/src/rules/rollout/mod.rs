@@ -17,7 +17,7 @@ pub(crate) mod trial;
 mod volumes;
 
 pub(crate) use availability::{
-    check_may_disrupt, check_others_stable, is_not_running, is_outdated, min_available,
+    check_may_disrupt, check_others_stable, is_not_running, min_available,
 };
 pub(crate) use due::{Due, due, is_due};
 pub use step::RolloutStep;

@@ -2,7 +2,6 @@
 
 use standby_api::reasons::ConditionReason as Reason;
 
-use super::availability::is_outdated;
 use crate::model::{Aspect, Limits, NodeReport, Observation, Problem};
 use crate::spec::interface::default_quota;
 
@@ -26,7 +25,7 @@ fn old_limits<'a>(observation: &'a Observation, name: &str) -> Option<&'a Limits
 /// Whether the pod `name` has a spec that is neither current nor recorded, such as one that the user
 /// edited again before it was proved.
 pub(crate) fn has_unknown_spec(observation: &Observation, name: &str) -> bool {
-    is_outdated(observation, name) && old_limits(observation, name).is_none()
+    observation.is_outdated(name) && old_limits(observation, name).is_none()
 }
 
 /// The quota that `limits` give the node of `report`.
@@ -58,7 +57,7 @@ fn has_more_room(report: &NodeReport, from: &Limits, to: &Limits) -> bool {
 /// pod's spec is unknown, any spec may raise the quota of a full store.
 pub(crate) fn is_raised_for(observation: &Observation, name: &str) -> bool {
     let report = observation.live_by_name(name);
-    let Some(report) = report.filter(|_| is_outdated(observation, name)) else {
+    let Some(report) = report.filter(|_| observation.is_outdated(name)) else {
         return false;
     };
     let new = &observation.cluster.desired_for(name).limits;
@@ -89,7 +88,7 @@ pub(crate) fn is_short_by_spec(observation: &Observation, name: &str) -> bool {
     let mut with_old_spec = observation
         .live_reports()
         .filter(|other| old_limits(observation, &other.node.name).is_some());
-    if is_outdated(observation, name) {
+    if observation.is_outdated(name) {
         let best = with_old_spec.min_by_key(|other| other.quota_reached);
         return has_unknown_spec(observation, name) && best.is_none_or(|best| !best.quota_reached);
     }

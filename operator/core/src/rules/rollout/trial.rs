@@ -107,12 +107,6 @@ impl Hold {
     }
 }
 
-/// Whether the node has a pod of the current spec.
-pub(crate) fn has_current_spec(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
-    let pod = facts.pod.as_ref();
-    pod.is_some_and(|pod| observation.cluster.is_current(name, pod))
-}
-
 /// Checks that a node works, and would take writes as the primary.
 fn check_healthy(observation: &Observation, name: &str, facts: &NodeFacts) -> Result<(), String> {
     let report = facts.live();
@@ -136,7 +130,7 @@ pub(crate) fn healthy_with_current_spec(
     let nodes = observation.all_nodes().filter(|(name, facts)| {
         let failed = observation.cluster.desired_for(name).trial.failed_node();
         failed.is_none_or(|failed| failed == *name || !observation.wanted(failed))
-            && has_current_spec(observation, name, facts)
+            && observation.has_current_spec(name, facts)
             && check_healthy(observation, name, facts).is_ok()
     });
     nodes.map(|(name, _)| name)
@@ -170,13 +164,13 @@ pub(crate) fn fallback<'a>(observation: &'a Observation, name: &str) -> Option<&
 
 /// Whether the pod of `name` has a spec that is not proved yet.
 pub(crate) fn is_under_trial(observation: &Observation, name: &str, facts: &NodeFacts) -> bool {
-    has_current_spec(observation, name, facts) && fallback(observation, name).is_some()
+    observation.has_current_spec(name, facts) && fallback(observation, name).is_some()
 }
 
 /// The limit of the current spec that stops the rolling update, if one does.
 pub(crate) fn low_limit(observation: &Observation) -> Option<Problem> {
     observation.all_nodes().find_map(|(name, facts)| {
-        if !has_current_spec(observation, name, facts) {
+        if !observation.has_current_spec(name, facts) {
             return space::too_low_for(observation, name);
         }
         let report = facts.live().filter(|report| !report.disk_full)?;
