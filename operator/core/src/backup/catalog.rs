@@ -11,8 +11,8 @@ use standby_core::Micros;
 use super::limits::REPORT_AGE_MAX_MS;
 use super::restore::ID_LENGTH_MAX;
 use super::{Inputs, Pass};
-use crate::model::{ArchiveReport, ArchivedBase, ArchivedRange, Catalog};
-use crate::status::fields::{saturating_i64, truncate};
+use crate::model::{ArchiveReport, ArchivedBase, ArchivedRange, Catalog, saturating_i64};
+use crate::status::fields::truncate;
 
 /// The schema's maximum length of a base backup's name.
 const NAME_LENGTH_MAX: usize = 128;

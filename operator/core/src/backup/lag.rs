@@ -4,7 +4,7 @@ use standby_core::{Index, Micros};
 
 use super::Inputs;
 use super::limits::LAG_SAMPLES_MAX;
-use crate::status::fields::saturating_i64;
+use crate::model::saturating_i64;
 
 /// When each commit index that is not archived yet was first seen, oldest first.
 #[derive(Clone, Debug, Default)]

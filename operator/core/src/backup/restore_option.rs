@@ -6,12 +6,12 @@ use standby_api::reasons::{BackupReason, Phase};
 use standby_api::{OptionStatus, names};
 
 use super::Pass;
-use crate::model::NodeFacts;
+use crate::model::{NodeFacts, saturating_i64};
 use crate::resources::backup::location;
 use crate::rules::restore::has_data;
 use crate::spec::backup::Archive;
 use crate::status::Aspect;
-use crate::status::fields::{saturating_i64, truncate_text};
+use crate::status::fields::truncate_text;
 
 /// The value of `status.options[].action`.
 const ACTION: &str = "restore";

@@ -11,6 +11,7 @@ mod kubernetes;
 mod ledger;
 mod mirror;
 mod moment;
+mod numbers;
 mod observation;
 mod phase;
 mod precondition;
@@ -32,6 +33,7 @@ pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts}
 pub use ledger::Ledger;
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
+pub(crate) use numbers::{saturating_i32, saturating_i64};
 pub(crate) use observation::join_names;
 pub use observation::{Colocation, NodeFacts, Observation, Recorded, Stream, role_in};
 pub use phase::PhaseExt;

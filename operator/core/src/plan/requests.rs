@@ -9,11 +9,10 @@ use standby_core::{Epoch, View};
 
 use crate::assess::{Situation, ViewRecovery};
 use crate::health::standby::{self, StandbyHealth};
-use crate::model::{NodeReport, Observation, PhaseExt, StartVerdict};
+use crate::model::{NodeReport, Observation, PhaseExt, StartVerdict, saturating_i64};
 use crate::rules::switchover::{self, Readiness};
 use crate::rules::{Context, candidates, data_loss};
 use crate::spec::requests::{DataLossApproval, NodeRequest, RecoveryApproval};
-use crate::status::fields::saturating_i64;
 use crate::tracker::{Tracker, Writer};
 
 /// A request with its outcome.

@@ -11,9 +11,8 @@ use standby_core::{Index, NodeId, View};
 use super::context::Context;
 use super::switchover::check_target;
 use crate::limits;
-use crate::model::{NodeReport, Observation};
+use crate::model::{NodeReport, Observation, saturating_i64};
 use crate::spec::requests::{DataLossApproval, RecoveryApproval};
-use crate::status::fields::saturating_i64;
 
 /// A forced promotion that the administrator has approved.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,11 +17,10 @@ use crate::health::eligibility::{Obstacle, could_lead};
 use crate::limits;
 use crate::model::{
     FeedState, GroupName, NodeFacts, NodeReport, Observation, SitePromotion, SiteSubscriber,
-    Stream, Superseded,
+    Stream, Superseded, saturating_i64,
 };
 use crate::resources::view::loss_summary;
 use crate::spec::requests::SiteApproval;
-use crate::status::fields::saturating_i64;
 
 /// The run that the first view of a promoted site names. No process has it, so nobody leads until
 /// the next view names the restarted primary (V3).

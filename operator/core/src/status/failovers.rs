@@ -6,9 +6,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use standby_api::{FailoverStatus, FailoverSteps, names};
 use standby_core::Micros;
 
-use super::fields::{saturating_i64, truncate_text};
+use super::fields::truncate_text;
 use super::inputs::Inputs;
-use crate::model::Moment;
+use crate::model::{Moment, saturating_i64};
 use crate::tracker::Failover;
 
 /// The stored history merged with the tracker's latest failover, newest first.

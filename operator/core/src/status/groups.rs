@@ -6,10 +6,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::reasons::{ConditionReason, GroupReason};
 use standby_api::{GroupNodeStatus, GroupStatus, Promotion, names};
 
-use super::fields::{saturating_i32, saturating_i64, truncate_text};
+use super::fields::truncate_text;
 use super::inputs::Inputs;
 use super::problem::State;
-use crate::model::GroupName;
+use crate::model::{GroupName, saturating_i32, saturating_i64};
 use crate::plan::{GroupPlan, Member};
 
 /// The groups that have a row, once each: a name can be both in the spec and being removed.

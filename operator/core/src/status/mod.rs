@@ -33,13 +33,13 @@ use standby_api::reasons::ConditionReason;
 use standby_api::{StandbyClusterStatus, names};
 
 pub(crate) use self::failovers::row as failover_row;
-use self::fields::{saturating_i32, saturating_i64, truncate_text};
+use self::fields::truncate_text;
 pub(crate) use self::inputs::Inputs;
 pub use self::internal_error::after_internal_error;
 pub use self::normalize::{differs, strip_numbers};
 pub(crate) use self::requests::stored_row;
 pub(crate) use crate::model::problem::{Aspect, Problems, State};
-use crate::model::{Moment, Observation, problem};
+use crate::model::{Moment, Observation, problem, saturating_i32, saturating_i64};
 use crate::plan::Plan;
 use crate::rules::site::main_nodes;
 use crate::tracker::Tracker;

@@ -4,14 +4,15 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::NodeStatus;
 use standby_api::reasons::ConditionReason;
 
-use super::fields::{saturating_i64, truncate_text};
+use super::fields::truncate_text;
 use super::inputs::Inputs;
 use super::problem::{Aspect, Problem};
 use crate::health::compatibility::mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
 use crate::model::{
-    DesiredResources, LinkState, NodeFacts, NodeRole, PodFacts, PvcFacts, Shortage, Stream, role_in,
+    DesiredResources, LinkState, NodeFacts, NodeRole, PodFacts, PvcFacts, Shortage, Stream,
+    role_in, saturating_i64,
 };
 use crate::rules::damage;
 

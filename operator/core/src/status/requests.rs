@@ -6,9 +6,9 @@ use std::cmp::Reverse;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::{NextStep, OptionStatus, OrderOutcome, OrderStatus, StandbyClusterStatus, names};
 
-use super::fields::{saturating_i64, truncate_text};
+use super::fields::truncate_text;
 use super::inputs::Inputs;
-use crate::model::{Action, Moment};
+use crate::model::{Action, Moment, saturating_i64};
 use crate::plan::{Plan, RequestVerdict};
 
 /// The row that the `stored` status has for the request `name` with this value.

@@ -5,10 +5,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::orders::short;
 use standby_api::{OrderOutcome, ScrubStatus, names};
 
-use super::fields::{saturating_i64, truncate_text};
+use super::fields::truncate_text;
 use super::inputs::Inputs;
 use super::requests::stored_row;
-use crate::model::{NodeFacts, ScrubReport};
+use crate::model::{NodeFacts, ScrubReport, saturating_i64};
 use crate::plan::RequestVerdict;
 use crate::rules::damage;
 

@@ -4,11 +4,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use standby_api::reasons::{Phase, SiteReason};
 use standby_api::site::{FeedSite, FeedSiteStatus, SiteRole, SiteStatus};
 
-use super::fields::saturating_i64;
 use super::groups;
 use super::inputs::Inputs;
 use super::problem::{Aspect, State};
-use crate::model::{FeedState, NodeFacts, Observation, Subscription};
+use crate::model::{FeedState, NodeFacts, Observation, Subscription, saturating_i64};
 use crate::rules::site;
 
 /// Whether replication between sites works, and why.
