@@ -1,6 +1,6 @@
 //! The operator's decision logic: pure functions from an observation to a plan and its reasons.
 //!
-//! The modules are layers. Each imports only those listed before it:
+//! The modules are layers. Each imports only those listed before it, which `tests/layers.rs` checks:
 //!
 //! - [`limits`], [`election`]: thresholds, and leader election among operator replicas;
 //! - [`spec`]: the validated spec, the failover policy and user requests;

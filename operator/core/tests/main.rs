@@ -6,6 +6,7 @@ mod chart;
 mod docs;
 mod fleet;
 mod healthy;
+mod layers;
 mod planner;
 mod readers;
 mod reconciler;
