@@ -257,10 +257,11 @@ fn check_names(
             Some(group) => format!("spec.replicaGroups[{group}]"),
             None => "metadata.name".to_owned(),
         };
-        Some(Invalid::Other(format!(
-            "{field}: the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another \
-             name, or delete that cluster and its PVCs if its data is not needed"
-        )))
+        let problem = format!(
+            "the names {prefix}-N and {prefix}-ro belong to cluster {owner}; choose another name, \
+             or delete that cluster and its PVCs if its data is not needed"
+        );
+        Some(Invalid::within(field, problem))
     };
     let all = [&cluster].into_iter().chain(&cluster.groups);
     let errors: Vec<Invalid> = all.filter_map(conflict).collect();

@@ -3,7 +3,7 @@
 
 use standby_api::{Interface, Promotion, ReplicaGroup, StandbyClusterSpec, names};
 
-use super::invalid::{Invalid, check_range};
+use super::invalid::{Invalid, check_range, unusable_name};
 use super::quantity;
 
 /// Splits the name of a group's pod or PVC, `CLUSTER-GROUP-N`, into the group and the serial number.
@@ -42,11 +42,14 @@ pub(super) fn check_list<'a>(
     for group in all {
         let given = &group.name;
         if !is_valid_name(given) {
-            let field = "spec.replicaGroups: a name";
-            errors.push(Invalid::name(field, names::GROUP_NAME_LENGTH_MAX, given));
+            let problem = unusable_name(names::GROUP_NAME_LENGTH_MAX, given);
+            errors.push(Invalid::within(
+                "spec.replicaGroups",
+                format!("a name {problem}"),
+            ));
         } else if usable.iter().any(|other| other.name == *given) {
-            let message = format!("spec.replicaGroups: the name {given:?} is used twice");
-            errors.push(Invalid::Other(message));
+            let problem = format!("the name {given:?} is used twice");
+            errors.push(Invalid::within("spec.replicaGroups", problem));
         } else {
             if group.recovery.is_some() && spec.interface != Interface::Zeo {
                 let error =

@@ -1,54 +1,71 @@
 //! Validation errors. Each message names the offending field.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use standby_api::Interface;
 
+use crate::spec::policy::WindowError;
 use crate::spec::quantity;
 
 /// No container starts in less memory.
 const MEMORY_LIMIT_MIN_BYTES: u64 = 4 << 20;
 
-/// One validation error. It has a variant of its own only if code must recognize it.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Invalid {
-    /// A number is out of range.
-    #[error("{field} must be between {min} and {max}, was {given}")]
-    Range {
-        /// The field's path.
-        field: &'static str,
-        /// The lower bound, inclusive.
-        min: i64,
-        /// The upper bound, inclusive.
-        max: i64,
-        /// The rejected value.
-        given: i64,
-    },
-    /// Strict durability needs at least two instances.
-    #[error("spec.instances: 1 needs spec.durability: Available, was Strict")]
-    SingleStrict,
-    /// The failure detection thresholds contradict each other.
-    #[error(
-        "spec.failover.detection.silenceMinMs must be at least {min} and at most {max}, was {given}"
-    )]
-    Silence {
-        /// Twice the heartbeat interval.
-        min: i64,
-        /// The value of `silenceMaxMs`.
-        max: i64,
-        /// The rejected value.
-        given: i64,
-    },
-    /// Any other error, as its message.
-    #[error("{0}")]
-    Other(String),
+/// One validation error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Invalid {
+    /// The path of the offending field. For a limit on a total, the words that name that total.
+    pub field: String,
+    problem: Problem,
 }
+
+/// What is wrong with a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Problem {
+    /// The rest of a sentence whose subject is the field.
+    Predicate(String),
+    /// A sentence of its own, about the field's value or a part of it.
+    Sentence(String),
+}
+
+impl fmt::Display for Invalid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.problem {
+            Problem::Predicate(problem) => write!(f, "{} {problem}", self.field),
+            Problem::Sentence(problem) => write!(f, "{}: {problem}", self.field),
+        }
+    }
+}
+
+impl std::error::Error for Invalid {}
 
 impl Invalid {
     /// A field cannot be used as given. `problem` is the rest of the sentence.
     pub(super) fn field(field: impl Into<String>, problem: impl Into<String>) -> Self {
-        Self::Other(format!("{} {}", field.into(), problem.into()))
+        Self {
+            field: field.into(),
+            problem: Problem::Predicate(problem.into()),
+        }
+    }
+
+    /// Something in a field cannot be used. `problem` is a sentence of its own.
+    pub(crate) fn within(field: impl Into<String>, problem: impl Into<String>) -> Self {
+        Self {
+            field: field.into(),
+            problem: Problem::Sentence(problem.into()),
+        }
+    }
+
+    /// Strict durability needs at least two instances.
+    pub(super) fn single_strict() -> Self {
+        let problem = "1 needs spec.durability: Available, was Strict";
+        Self::within("spec.instances", problem)
+    }
+
+    /// A field of the schedule or window at `parent` is malformed.
+    pub(super) fn window(parent: &str, error: &WindowError) -> Self {
+        Self::field(format!("{parent}.{}", error.field()), error.to_string())
     }
 
     /// A text does not have the required form.
@@ -58,9 +75,8 @@ impl Invalid {
 
     /// A label or annotation key is reserved for the operator.
     pub(super) fn reserved(field: &str, key: &str) -> Self {
-        Self::Other(format!(
-            "{field}: {key:?} is set by the operator: choose another key, outside standby.dev"
-        ))
+        let problem = "is set by the operator: choose another key, outside standby.dev";
+        Self::within(field, format!("{key:?} {problem}"))
     }
 
     /// The spec has settings of an interface that the cluster does not serve.
@@ -69,24 +85,25 @@ impl Invalid {
         Self::field(field, problem)
     }
 
-    /// A name is not usable in the names of pods and Services.
-    pub(super) fn name(field: &str, max: usize, given: &str) -> Self {
-        Self::Other(format!(
-            "{field} must start with a letter, contain only a-z, 0-9 and -, and have at most \
-             {max} characters, was {given:?}"
-        ))
-    }
-
     /// Restates an error about the cluster's field as one about the group's field of that name.
     pub(super) fn in_group(&self, group: &str) -> Self {
-        let message = self.to_string();
-        let problem = message.strip_prefix("spec.").unwrap_or(&message);
-        let problem = match problem.strip_prefix("services.readOnly") {
+        let field = self.field.strip_prefix("spec.").unwrap_or(&self.field);
+        let field = match field.strip_prefix("services.readOnly") {
             Some(rest) => format!("service{rest}"),
-            None => problem.to_owned(),
+            None => field.to_owned(),
         };
-        Self::Other(format!("spec.replicaGroups[{group}]: {problem}"))
+        let problem = self.problem.clone();
+        let relative = Self { field, problem };
+        Self::within(format!("spec.replicaGroups[{group}]"), relative.to_string())
     }
+}
+
+/// The problem of a name that is not usable in the names of pods and Services.
+pub(super) fn unusable_name(max: usize, given: &str) -> String {
+    format!(
+        "must start with a letter, contain only a-z, 0-9 and -, and have at most {max} characters, \
+         was {given:?}"
+    )
 }
 
 /// Appends an error unless `given` is within `min..=max`. Returns `given`, or 0 if it is negative.
@@ -98,12 +115,8 @@ pub(super) fn check_range(
     max: i64,
 ) -> u64 {
     if given < min || given > max {
-        errors.push(Invalid::Range {
-            field,
-            min,
-            max,
-            given,
-        });
+        let problem = format!("must be between {min} and {max}, was {given}");
+        errors.push(Invalid::field(field, problem));
     }
     u64::try_from(given).unwrap_or_default()
 }

@@ -143,9 +143,9 @@ impl PodSettings {
         limits.retain(|name, limit| name != "memory" || !is_unusable_memory_limit(limit));
         for (name, request, limit) in requests_above_limits(&given) {
             limits.remove(name);
-            errors.push(Invalid::Other(format!(
-                "spec.resources: requests.{name} ({request}) must be at most limits.{name} ({limit})"
-            )));
+            let problem =
+                format!("requests.{name} ({request}) must be at most limits.{name} ({limit})");
+            errors.push(Invalid::within("spec.resources", problem));
         }
         if self.tls.client == Client::Disabled && self.tls.server_secret.take().is_some() {
             let problem = "needs spec.tls.client: Mutual or ServerOnly";

@@ -15,12 +15,12 @@ pub struct Window {
     duration: SignedDuration,
 }
 
-/// Why a maintenance window is invalid.
+/// Why a maintenance window is invalid. The message continues the name of its [field](Self::field).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WindowError {
     /// The schedule is not a valid cron expression.
     #[error(
-        "schedule must be five fields of cron (minute hour day month weekday), was {given:?}: {problem}"
+        "must be five fields of cron (minute hour day month weekday), was {given:?}: {problem}"
     )]
     Schedule {
         /// The value in the spec.
@@ -29,17 +29,29 @@ pub enum WindowError {
         problem: String,
     },
     /// The time zone is unknown.
-    #[error("timeZone must be a name of the IANA database, such as Europe/Berlin, was {given:?}")]
+    #[error("must be a name of the IANA database, such as Europe/Berlin, was {given:?}")]
     TimeZone {
         /// The value in the spec.
         given: String,
     },
     /// The duration is out of range.
-    #[error("durationMinutes must be between 1 and {max}, was {given}", max = WINDOW_MINUTES_MAX)]
+    #[error("must be between 1 and {max}, was {given}", max = WINDOW_MINUTES_MAX)]
     Duration {
         /// The value in the spec.
         given: i64,
     },
+}
+
+impl WindowError {
+    /// The name of the offending field.
+    #[must_use]
+    pub const fn field(&self) -> &'static str {
+        match self {
+            Self::Schedule { .. } => "schedule",
+            Self::TimeZone { .. } => "timeZone",
+            Self::Duration { .. } => "durationMinutes",
+        }
+    }
 }
 
 /// Maximum duration of a window, in minutes: one week.

@@ -18,7 +18,7 @@ use standby_core::detect::Thresholds;
 use standby_core::{ClusterId, Micros};
 
 use super::certificates::{self, Certificates};
-use super::invalid::{check_range, or_error};
+use super::invalid::{check_range, or_error, unusable_name};
 use super::pod_settings::PodSettings;
 use super::sites::{self, Sites};
 use super::{backup, groups, metadata, quantity, relay, scrub, services, users};
@@ -68,11 +68,10 @@ pub fn validate_for_failover(
     partial.instances = partial.instances.min(max_instances).max(existing).max(1);
     let default = standby_api::Failover::default();
     let is_invalid = |prefix: &str| {
-        validator.0.iter().any(|invalid| match invalid {
-            Invalid::Range { field, .. } => field.starts_with(prefix),
-            Invalid::Silence { .. } => prefix == "spec.failover.detection",
-            _ => false,
-        })
+        validator
+            .0
+            .iter()
+            .any(|error| error.field.starts_with(prefix))
     };
     let bad_detection = is_invalid("spec.failover.detection");
     let bad_replace_after = is_invalid("spec.failover.replaceAfterMs");
@@ -111,7 +110,7 @@ impl Validator {
             names::INSTANCES_MAX.into(),
         );
         if spec.instances == 1 && spec.durability == Durability::Strict {
-            self.0.push(Invalid::SingleStrict);
+            self.0.push(Invalid::single_strict());
         }
         let wave = spec.maintenance.wave.unwrap_or_default();
         self.range("spec.maintenance.wave", wave.into(), 0, 1_000);
@@ -198,7 +197,7 @@ impl Validator {
             validated.push(spec);
             // Errors in inherited settings are reported once, for the cluster.
             own.0
-                .retain(|error| *error != Invalid::SingleStrict && !self.0.contains(error));
+                .retain(|error| *error != Invalid::single_strict() && !self.0.contains(error));
             self.0
                 .extend(own.0.iter().map(|error| error.in_group(&group.name)));
         }
@@ -223,9 +222,9 @@ impl Validator {
             let minutes = given.duration_minutes.into();
             match Window::new(&given.schedule, &given.time_zone, minutes) {
                 Ok(window) => windows.push(window),
-                Err(problem) => {
-                    let message = format!("spec.maintenance.windows[{at}].{problem}");
-                    self.0.push(Invalid::Other(message));
+                Err(error) => {
+                    let window = format!("spec.maintenance.windows[{at}]");
+                    self.0.push(Invalid::window(&window, &error));
                 }
             }
         }
@@ -251,7 +250,8 @@ impl Validator {
     fn name(&mut self, name: &str) {
         let max = names::CLUSTER_NAME_LENGTH_MAX;
         if !name.is_empty() && !names::is_valid(name, max) {
-            self.0.push(Invalid::name("metadata.name", max, name));
+            self.0
+                .push(Invalid::field("metadata.name", unusable_name(max, name)));
         }
     }
 
@@ -307,7 +307,9 @@ impl Validator {
         let min = detection.heartbeat_interval_ms.saturating_mul(2);
         let max = detection.silence_max_ms;
         if given < min || given > max {
-            self.0.push(Invalid::Silence { min, max, given });
+            let field = "spec.failover.detection.silenceMinMs";
+            let problem = format!("must be at least {min} and at most {max}, was {given}");
+            self.0.push(Invalid::field(field, problem));
         }
         self.range("spec.failover.detection.phi", detection.phi.into(), 1, 16);
         ValidatedDetection {

@@ -477,5 +477,34 @@ fn validation_reports_all_errors_at_once() {
         let is_reported = messages.any(|message| message.starts_with(start));
         assert!(is_reported, "{start} is missing from: {invalid}");
     }
-    assert_eq!(invalid.0.len(), 5, "{invalid}");
+    let mut fields: Vec<&str> = invalid.0.iter().map(|error| &*error.field).collect();
+    fields.sort_unstable();
+    let expected = [
+        "metadata.name",
+        "spec.instances",
+        "spec.podMetadata.labels",
+        "spec.resources",
+        "spec.storage.size",
+    ];
+    assert_eq!(fields, expected, "{invalid}");
+}
+
+#[test]
+fn an_error_in_a_window_names_the_windows_field() {
+    let window = |schedule: &str, zone: &str, minutes: u32| json!({ "schedule": schedule, "timeZone": zone, "durationMinutes": minutes });
+    let windows = [
+        window("daily", "UTC", 60),
+        window("0 3 * * *", "Mars", 60),
+        window("0 3 * * *", "UTC", 0),
+    ];
+    let spec = json!({ "storage": { "size": "10Gi" }, "maintenance": { "windows": windows } });
+    let cluster = resource("db", &spec);
+    let invalid = validate(&cluster, &settings(), None).expect_err("the spec is invalid");
+    let fields = ["[0].schedule", "[1].timeZone", "[2].durationMinutes"];
+    assert_eq!(invalid.0.len(), fields.len(), "{invalid}");
+    for (error, field) in invalid.0.iter().zip(fields) {
+        assert_eq!(error.field, format!("spec.maintenance.windows{field}"));
+        let start = format!("{} must be ", error.field);
+        assert!(error.to_string().starts_with(&start), "{error}");
+    }
 }

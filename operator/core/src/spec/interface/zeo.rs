@@ -95,8 +95,8 @@ fn schedule_flags(pack: &ZeoPack, errors: &mut Vec<Invalid>) -> Vec<String> {
     let Some(schedule) = &pack.schedule else {
         return Vec::new();
     };
-    if let Err(problem) = parse_occurring(schedule) {
-        errors.push(Invalid::Other(format!("spec.zeo.pack.{problem}")));
+    if let Err(error) = parse_occurring(schedule) {
+        errors.push(Invalid::window("spec.zeo.pack", &error));
     }
     if errors.len() > known_errors {
         return Vec::new();
