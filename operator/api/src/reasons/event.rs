@@ -161,6 +161,7 @@ impl EventReason {
     #[must_use]
     pub const fn types(self) -> &'static [EventType] {
         use EventType::{Normal, Warning};
+        // There is no wildcard, so that a new routine Event cannot become a warning by default.
         match self {
             Self::Alone | Self::PvcDeleted => &[Warning, Normal],
             Self::PodDeleted | Self::NoArchive => &[Normal, Warning],
@@ -182,7 +183,52 @@ impl EventReason {
             | Self::Retained
             | Self::SourceThawed
             | Self::Hibernating => &[Normal],
-            _ => &[Warning],
+            Self::Failover
+            | Self::Suspicion
+            | Self::PendingStandbyDropped
+            | Self::ActionNeeded
+            | Self::WaitingForHost
+            | Self::ApiServerSlow
+            | Self::ViewRecovered
+            | Self::DataLossAccepted
+            | Self::FailoverThrottled
+            | Self::RequestRefused
+            | Self::Paused
+            | Self::PrimaryRefused
+            | Self::VolumeTerminating
+            | Self::CannotExpand
+            | Self::NameTaken
+            | Self::SecretLeftOver
+            | Self::ServiceChanged
+            | Self::ObjectRefused
+            | Self::RolloutStopped
+            | Self::PodStuckStarting
+            | Self::PodStuckTerminating
+            | Self::ForeignVolume
+            | Self::Invalid
+            | Self::UnsupportedImage
+            | Self::InterfaceMismatch
+            | Self::CommandRefused
+            | Self::GroupOutOfSync
+            | Self::SiteSuperseded
+            | Self::SiteCertificateExpiring
+            | Self::BackupFailing
+            | Self::ArchiveGap
+            | Self::ArchiveDamaged
+            | Self::VerificationFailed
+            | Self::VerificationVolumeRetained
+            | Self::BackupVolumeNotRetained
+            | Self::EarlierArchive
+            | Self::RestoreFailed
+            | Self::SourceFrozen
+            | Self::NodeSlow
+            | Self::DataDamaged
+            | Self::HashMismatch
+            | Self::VolumeReplacementBlocked
+            | Self::ScratchCopyKept
+            | Self::NoCpuRequest
+            | Self::CertificateExpiring
+            | Self::CertificateExpired => &[Warning],
         }
     }
 
