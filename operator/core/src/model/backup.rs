@@ -155,6 +155,25 @@ pub struct ArchiveReport {
     pub unrelated: Vec<String>,
 }
 
+impl ArchiveReport {
+    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
+    #[must_use]
+    pub fn differs_significantly(&self, previous: &Self) -> bool {
+        fn summary(report: &ArchiveReport) -> impl PartialEq {
+            let catalog = report.catalog.as_ref();
+            (
+                catalog.map(|catalog| (&catalog.bases, catalog.base_covers, catalog.ranges.len())),
+                report.running_base_bytes.is_some(),
+                report.failure.as_ref().map(|(reason, _)| reason),
+                report.gap,
+                report.damage.is_some(),
+                &report.unrelated,
+            )
+        }
+        summary(self) != summary(previous)
+    }
+}
+
 /// What an archive holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {

@@ -46,6 +46,18 @@ pub struct MirrorReport {
     pub answer: Option<MirrorAnswer>,
 }
 
+impl MirrorReport {
+    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
+    #[must_use]
+    pub fn differs_significantly(&self, previous: &Self) -> bool {
+        fn summary(report: &MirrorReport) -> impl PartialEq {
+            let failure = report.failure.as_ref().map(|(reason, _)| reason);
+            (report.status.phase, failure, &report.answer)
+        }
+        summary(self) != summary(previous)
+    }
+}
+
 /// The result of a [`MirrorConfig`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorAnswer {

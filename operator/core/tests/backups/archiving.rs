@@ -7,7 +7,7 @@ use standby_api::reasons::EventReason;
 use standby_api::{HealthyPodSpec, OrderOutcome, StandbyClusterStatus};
 use standby_core::Index;
 use standby_operator_core::backup::TaskAction;
-use standby_operator_core::model::{ArchivedBase, ArchivedRange};
+use standby_operator_core::model::{ArchiveReport, ArchivedBase, ArchivedRange};
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::status::differs;
 
@@ -282,4 +282,17 @@ fn the_archiver_runs_the_last_healthy_image() {
     world.resource.spec.image = Some("wrong".into());
     world.pass();
     assert_eq!(world.plan.actions, []);
+}
+
+#[test]
+fn a_report_starts_a_pass_unless_it_shows_only_progress() {
+    let report = |bytes: Option<u64>, reason: &str, message: &str| ArchiveReport {
+        running_base_bytes: bytes,
+        failure: Some((reason.into(), message.into())),
+        ..ArchiveReport::default()
+    };
+    let before = report(Some(1), "StoreUnreachable", "after 1 s");
+    assert!(!report(Some(2), "StoreUnreachable", "after 2 s").differs_significantly(&before));
+    assert!(report(None, "StoreUnreachable", "after 1 s").differs_significantly(&before));
+    assert!(report(Some(1), "AccessDenied", "after 1 s").differs_significantly(&before));
 }

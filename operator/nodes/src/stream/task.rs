@@ -30,7 +30,7 @@ pub trait TaskReport: Clone + Send + 'static {
     /// Converts a report that was received at `at`, unless another kind of pod sent it.
     fn decode(report: v1::Report, at: Micros) -> Option<Self>;
 
-    /// Whether this report should start a reconcile pass. Progress alone waits for the next poll.
+    /// Whether this report should start a reconcile pass. The core decides that.
     fn is_news(&self, previous: &Self) -> bool;
 }
 

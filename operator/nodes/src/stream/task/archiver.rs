@@ -15,18 +15,7 @@ impl TaskReport for ArchiveReport {
     }
 
     fn is_news(&self, previous: &Self) -> bool {
-        fn summary(report: &ArchiveReport) -> impl PartialEq {
-            let catalog = report.catalog.as_ref();
-            (
-                catalog.map(|catalog| (&catalog.bases, catalog.base_covers, catalog.ranges.len())),
-                report.running_base_bytes.is_some(),
-                report.failure.as_ref().map(|(reason, _)| reason),
-                report.gap,
-                report.damage.is_some(),
-                &report.unrelated,
-            )
-        }
-        summary(self) != summary(previous)
+        self.differs_significantly(previous)
     }
 }
 

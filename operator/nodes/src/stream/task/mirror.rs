@@ -15,11 +15,7 @@ impl TaskReport for MirrorReport {
     }
 
     fn is_news(&self, previous: &Self) -> bool {
-        fn summary(report: &MirrorReport) -> impl PartialEq {
-            let failure = report.failure.as_ref().map(|(reason, _)| reason);
-            (report.status.phase, failure, &report.answer)
-        }
-        summary(self) != summary(previous)
+        self.differs_significantly(previous)
     }
 }
 
