@@ -7,9 +7,15 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use kube::ResourceExt;
+use k8s_openapi::api::apps::v1::Deployment;
+use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
+use k8s_openapi::api::networking::v1::NetworkPolicy;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use kube::{Resource, ResourceExt};
 use serde_json::{Value, json};
-use standby_api::{StandbyCluster, names};
+use standby_api::{StandbyCluster, StandbyView, names};
 
 use super::{ApiCall, ApiClient};
 use crate::cli::Report;
@@ -25,17 +31,6 @@ use crate::report::{Entry, pack, redact, standard_omissions};
 
 /// The fields of a Kubernetes Node's spec that a report includes.
 const HOST_FIELDS: [&str; 3] = ["unschedulable", "taints", "podCIDR"];
-
-/// The resources whose objects a report includes besides pods and Events, each with its file name.
-const OBJECTS: [(&str, &str); 7] = [
-    ("standbyclusters.standby.dev", "cluster"),
-    ("standbyviews.standby.dev", "view"),
-    ("persistentvolumeclaims", "claims"),
-    ("services", "services"),
-    ("endpointslices.discovery.k8s.io", "endpointslices"),
-    ("poddisruptionbudgets.policy", "poddisruptionbudgets"),
-    ("networkpolicies.networking.k8s.io", "networkpolicies"),
-];
 
 /// Collects a report and writes its archive.
 pub async fn report(client: &ApiClient, args: &Report) -> Result<ReportDocument> {
@@ -160,28 +155,61 @@ impl Collector<'_> {
         self.add("why.txt", "output of `why`", redact::text(&why));
     }
 
-    /// The URL path of the cluster's objects: Standby's own have its name, and the others its label.
-    fn path_of(&self, resource: &str) -> String {
-        let all = collection(resource, &self.namespace);
-        if resource.ends_with(names::GROUP) {
-            return format!("{all}/{}", self.cluster);
-        }
-        let label = label(names::LABEL_CLUSTER, &self.cluster);
-        format!("{all}?labelSelector={label}")
+    /// The URL path of the `K` that has the cluster's name.
+    fn named<K: Resource<DynamicType = ()>>(&self) -> String {
+        format!("{}/{}", collection::<K>(&self.namespace), self.cluster)
     }
 
+    /// The URL path of each `K` that has the cluster's label.
+    fn labeled<K: Resource<DynamicType = ()>>(&self) -> String {
+        let label = label(names::LABEL_CLUSTER, &self.cluster);
+        format!("{}?labelSelector={label}", collection::<K>(&self.namespace))
+    }
+
+    /// Adds the cluster's objects other than pods and Events.
     async fn objects(&mut self) {
-        for (resource, name) in OBJECTS {
-            let path = self.path_of(resource);
+        for (resource, path, file) in [
+            (
+                "standbyclusters.standby.dev",
+                self.named::<StandbyCluster>(),
+                "cluster.yaml",
+            ),
+            (
+                "standbyviews.standby.dev",
+                self.named::<StandbyView>(),
+                "view.yaml",
+            ),
+            (
+                "persistentvolumeclaims",
+                self.labeled::<PersistentVolumeClaim>(),
+                "claims.yaml",
+            ),
+            ("services", self.labeled::<Service>(), "services.yaml"),
+            (
+                "endpointslices.discovery.k8s.io",
+                self.labeled::<EndpointSlice>(),
+                "endpointslices.yaml",
+            ),
+            (
+                "poddisruptionbudgets.policy",
+                self.labeled::<PodDisruptionBudget>(),
+                "poddisruptionbudgets.yaml",
+            ),
+            (
+                "networkpolicies.networking.k8s.io",
+                self.labeled::<NetworkPolicy>(),
+                "networkpolicies.yaml",
+            ),
+        ] {
             if let Some(object) = self.read(resource, &path, resource).await {
-                self.object(&format!("{name}.yaml"), resource, object);
+                self.object(file, resource, object);
             }
         }
     }
 
     /// Adds the cluster's pods, and returns them.
     async fn pods(&mut self) -> Vec<Value> {
-        let path = self.path_of("pods");
+        let path = self.labeled::<Pod>();
         let Some(list) = self.read("pods", &path, "pods").await else {
             return Vec::new();
         };
@@ -288,14 +316,20 @@ impl Collector<'_> {
         if namespaces.is_empty() {
             self.omit("the operator", &"no operator pod was found");
         }
-        let labeled = format!("?labelSelector={selector}");
-        let named = format!("/{}", super::OPERATOR_LEASE);
         for namespace in namespaces {
-            for (resource, selection, name) in [
-                ("deployments.apps", &labeled, "deployment"),
-                ("leases.coordination.k8s.io", &named, "lease"),
+            let deployments = format!(
+                "{}?labelSelector={selector}",
+                collection::<Deployment>(namespace)
+            );
+            let lease = format!(
+                "{}/{}",
+                collection::<Lease>(namespace),
+                super::OPERATOR_LEASE
+            );
+            for (resource, path, name) in [
+                ("deployments.apps", deployments, "deployment"),
+                ("leases.coordination.k8s.io", lease, "lease"),
             ] {
-                let path = collection(resource, namespace) + selection;
                 let what = format!("{name} of the operator in {namespace}");
                 if let Some(object) = self.read(resource, &path, &what).await {
                     self.object(&format!("operator/{namespace}-{name}.yaml"), &what, object);
@@ -335,16 +369,9 @@ fn items(list: &Value) -> Vec<Value> {
     super::items(&list["items"]).to_vec()
 }
 
-/// The URL path of a namespace's objects. `resource` is `PLURAL` or `PLURAL.GROUP`.
-fn collection(resource: &str, namespace: &str) -> String {
-    let (plural, api) = match resource.split_once('.') {
-        None => (resource, "api/v1".to_owned()),
-        Some((plural, group @ names::GROUP)) => {
-            (plural, format!("apis/{group}/{}", names::VERSION))
-        }
-        Some((plural, group)) => (plural, format!("apis/{group}/v1")),
-    };
-    format!("/{api}/namespaces/{namespace}/{plural}")
+/// The URL path of a namespace's objects of the kind `K`.
+fn collection<K: Resource<DynamicType = ()>>(namespace: &str) -> String {
+    K::url_path(&(), Some(namespace))
 }
 
 /// Encodes a label selector for a URL query.
