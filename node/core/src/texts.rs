@@ -18,6 +18,19 @@ pub const REQUEST_LOG_TARGET: &str = "standby::requests";
 /// Part of the error for a write that is refused because a disk has too few free bytes.
 pub const DISK_TOO_FULL: &str = "too full";
 
+/// The start of the operator's refusal to hibernate a cluster. The plugin finds it in the condition
+/// `Stalled`, whose reason is the same for every spec that is not applied.
+pub const HIBERNATION_REFUSED: &str = "spec.hibernated:";
+
+/// Parts of the errors about a backup store, by which the operator recognizes a missing Secret. Their
+/// reason is the same for every wrong setting.
+pub mod store {
+    /// The end of the error for an `--encryption-dir` that holds no key.
+    pub const NO_KEYS: &str = "its keys []";
+    /// Part of the error for a store that needs credentials and has none at all.
+    pub const NO_CREDENTIALS: &str = "; they have [].";
+}
+
 /// Parts of the errors of the etcd interface, which `rewind` and the mirror recognize. etcd defines
 /// all of them, except where a comment says that they are Standby's.
 pub mod etcd {

@@ -2,6 +2,7 @@
 
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use standby_core::texts::store::NO_KEYS;
 
 use crate::error::{Error, Result};
 use crate::files::{Files, value};
@@ -42,8 +43,13 @@ impl Keys {
             (Some(named), _) => ids.iter().copied().find(|id| id.as_bytes() == named),
         };
         let current = current.cloned().ok_or_else(|| {
+            let keys = if ids.is_empty() {
+                NO_KEYS.to_owned()
+            } else {
+                format!("its keys {ids:?}")
+            };
             invalid(format!(
-                "it needs one key, or a file {CURRENT:?} with the name of one of its keys {ids:?}"
+                "it needs one key, or a file {CURRENT:?} with the name of one of {keys}"
             ))
         })?;
         Ok(Self {

@@ -12,6 +12,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use standby_control::archive::{BUCKET_NOT_FOUND, INVALID_CONFIGURATION, STORE_UNREACHABLE};
+use standby_core::texts::store::NO_CREDENTIALS;
 
 use super::options::{
     AWS_KEY_ID, AWS_SECRET, AWS_TOKEN, AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, Addressing, Checksum,
@@ -154,9 +155,14 @@ impl Cloud<'_> {
     fn required(&self, name: &str) -> Result<&str> {
         self.optional(name)?.ok_or_else(|| {
             let found: Vec<_> = self.secrets.credentials.keys().collect();
+            let found = if found.is_empty() {
+                NO_CREDENTIALS.to_owned()
+            } else {
+                format!("; they have {found:?}.")
+            };
             Error::configuration(format!(
-                "the credentials lack {name}; they have {found:?}. Give it in the credentials \
-                 Secret, in --credentials-dir or in the environment, or use workload identity"
+                "the credentials lack {name}{found} Give it in the credentials Secret, in \
+                 --credentials-dir or in the environment, or use workload identity"
             ))
         })
     }

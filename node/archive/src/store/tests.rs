@@ -1,6 +1,7 @@
 //! Only the configuration is tested here: no test makes a request.
 
 use standby_control::archive::INVALID_CONFIGURATION;
+use standby_core::texts::store::{NO_CREDENTIALS, NO_KEYS};
 
 use super::*;
 
@@ -208,6 +209,32 @@ fn an_invalid_setting_is_named() {
     }
     let missing = open(options(&format!("{}/x", empty.path().display())), &[]);
     assert_eq!(missing.err().unwrap().reason, BUCKET_NOT_FOUND);
+}
+
+#[test]
+fn an_empty_secret_is_reported_in_the_words_that_the_operator_knows() {
+    let empty = tempfile::tempdir().unwrap();
+    let message = |options, files| open(options, files).err().unwrap().message;
+    let without_keys = StoreOptions {
+        encryption_dir: Some(empty.path().into()),
+        ..options("s3://bucket")
+    };
+    let keys = message(without_keys, &AWS[..]);
+    assert!(
+        keys.starts_with("--encryption-dir") && keys.ends_with(NO_KEYS),
+        "{keys}"
+    );
+    let without_credentials = StoreOptions {
+        credentials_dir: Some(empty.path().into()),
+        ..options("s3://bucket")
+    };
+    let secrets = without_credentials.secrets(&|_| None).unwrap();
+    let error = Store::with_secrets(&without_credentials, secrets)
+        .err()
+        .unwrap();
+    assert!(error.message.contains(NO_CREDENTIALS), "{error}");
+    let incomplete = message(options("s3://bucket"), &AWS[..1]);
+    assert!(!incomplete.contains(NO_CREDENTIALS), "{incomplete}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! volumes and the view are kept, so resuming works like recovery from a full restart.
 
 use standby_api::reasons::Phase;
+use standby_core::texts::HIBERNATION_REFUSED;
 
 use super::situation::Situation;
 use crate::limits;
@@ -16,8 +17,8 @@ pub(crate) fn refusal(observation: &Observation) -> Option<String> {
         let pvc = facts.pvc.as_ref().filter(|pvc| pvc.on_cloud_host)?;
         let host = pvc.bound_to_host.as_ref()?;
         Some(format!(
-            "spec.hibernated: the volume of {name} is on a local disk of cloud host {host}, and is \
-             lost if an autoscaler removes that idle host; if none can, set \
+            "{HIBERNATION_REFUSED} the volume of {name} is on a local disk of cloud host {host}, \
+             and is lost if an autoscaler removes that idle host; if none can, set \
              spec.storage.hibernateOnLocalDisks: true; the cluster keeps running"
         ))
     })

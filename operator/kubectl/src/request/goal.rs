@@ -3,6 +3,7 @@
 use standby_api::orders::short;
 use standby_api::reasons::{ConditionReason, Phase};
 use standby_api::{OrderOutcome, OrderStatus, StandbyCluster, StandbyClusterStatus, names};
+use standby_core::texts::HIBERNATION_REFUSED;
 
 use crate::cluster::{matches_value, members, reason, replica_status, true_condition};
 use crate::document::OutcomeDocument;
@@ -128,7 +129,7 @@ pub fn progress(goal: &Goal, before: &[OrderStatus], cluster: &StandbyCluster) -
             let serves_reads = replica_status(cluster).is_some()
                 && true_condition(status, names::CONDITION_READY).is_some();
             let refusal = true_condition(status, names::CONDITION_STALLED)
-                .filter(|stalled| stalled.message.contains("spec.hibernated:"));
+                .filter(|stalled| stalled.message.contains(HIBERNATION_REFUSED));
             match *on {
                 true if observed && let Some(refusal) = refusal => {
                     Progress::inferred(OrderOutcome::Refused, &refusal.message)
