@@ -101,7 +101,7 @@ impl Inputs<'_> {
         let (reason, message) = self.report()?.failure.as_ref()?;
         let store = &self.cluster.backups.archive.as_ref()?.store;
         let reported = State::reported(reason, message);
-        Some(failure::describe(&reported, ARCHIVE_STORE, store))
+        Some(failure::describe(&reported, ARCHIVE_STORE, store).state)
     }
 
     pub(super) fn sources(self) -> Vec<(String, String)> {

@@ -5,30 +5,71 @@
 
 use standby_api::backup::Store;
 use standby_api::reasons::BackupReason as Reason;
+use standby_core::texts::store::{NO_CREDENTIALS, NO_KEYS};
 
 use super::State;
 
 /// The path of the archive's store in the manifest.
 pub(super) const ARCHIVE_STORE: &str = "spec.backup.store";
-const NO_SECRET: &str = "it does not exist, or holds no key";
+
+/// A Secret of a store that does not exist, or is empty.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum MissingSecret {
+    Encryption,
+    Credentials,
+}
+
+impl MissingSecret {
+    /// The kubelet mounts a missing Secret as an empty directory, so the node lists no keys.
+    fn find(message: &str, store: &Store) -> Option<Self> {
+        if message.starts_with(Self::Encryption.flag()) && message.ends_with(NO_KEYS) {
+            Some(Self::Encryption)
+        } else if store.credentials_secret.is_some() && message.contains(NO_CREDENTIALS) {
+            Some(Self::Credentials)
+        } else {
+            None
+        }
+    }
+
+    /// The node's flag for the Secret's directory.
+    const fn flag(self) -> &'static str {
+        match self {
+            Self::Encryption => "--encryption-dir",
+            Self::Credentials => "--credentials-dir",
+        }
+    }
+}
+
+/// A state, with the cause that its reason is too coarse to name.
+pub(super) struct Diagnosis {
+    pub state: State,
+    pub missing_secret: Option<MissingSecret>,
+}
+
+impl From<State> for Diagnosis {
+    fn from(state: State) -> Self {
+        Self {
+            state,
+            missing_secret: None,
+        }
+    }
+}
 
 /// Describes a failure with `store`, which is at `path` in the manifest.
-pub(super) fn describe(reported: &State, path: &str, store: &Store) -> State {
+pub(super) fn describe(reported: &State, path: &str, store: &Store) -> Diagnosis {
     let mut message = without_xml(&reported.message);
-    // The kubelet mounts a missing Secret as an empty directory, so the node lists no keys.
-    if message.starts_with("--encryption-dir") && message.ends_with("its keys []") {
-        message = format!("--encryption-dir: {NO_SECRET}");
-    } else if store.credentials_secret.is_some() && message.contains("; they have [].") {
-        message = format!("--credentials-dir: {NO_SECRET}");
+    let missing_secret = MissingSecret::find(&message, store);
+    if let Some(secret) = missing_secret {
+        message = format!("{}: it does not exist, or holds no key", secret.flag());
     }
     for (flag, field, secret) in [
         (
-            "--encryption-dir",
+            MissingSecret::Encryption.flag(),
             "encryptionSecret",
             &store.encryption_secret,
         ),
         (
-            "--credentials-dir",
+            MissingSecret::Credentials.flag(),
             "credentialsSecret",
             &store.credentials_secret,
         ),
@@ -52,12 +93,10 @@ pub(super) fn describe(reported: &State, path: &str, store: &Store) -> State {
     if reported.reason == Reason::BucketNotFound {
         message = format!("{message}; create it, or correct {path}.url");
     }
-    State::fails(reported.reason, message)
-}
-
-/// Whether a message from [`describe`] says that a Secret of the store is missing.
-pub(super) fn lacks_secret(message: &str) -> bool {
-    message.contains(NO_SECRET)
+    Diagnosis {
+        state: State::fails(reported.reason, message),
+        missing_secret,
+    }
 }
 
 /// Keeps the code and the message of an XML response. The rest has IDs that differ with each request.

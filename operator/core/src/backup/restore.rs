@@ -8,7 +8,7 @@ use standby_api::backup::RestoreFallback;
 use standby_api::names::ANNOTATION_START_FROM;
 use standby_api::reasons::{BackupReason as Reason, EventReason, Phase};
 
-use super::failure::{ARCHIVE_STORE, describe, lacks_secret};
+use super::failure::{ARCHIVE_STORE, Diagnosis, describe};
 use super::limits::RESTORE_RECOVERED_MINUTES;
 use super::{Inputs, Pass, State};
 use crate::model::{Exit, Recorded, StartVerdict, TaskPod};
@@ -171,13 +171,13 @@ impl Pass<'_> {
         let state = if start.verdict == StartVerdict::Ask {
             not_restored(&start.why)
         } else if start.is_undecided() {
-            inputs.survey_state()
+            return self.publish_restore(inputs.survey_state());
         } else if let Some(why) = missing_data {
             State::fails(Reason::VolumeError, why)
         } else if let Some(exit) = exit.filter(|exit| exit.succeeded) {
             success(inputs, exit)
         } else if let Some(exit) = exit.filter(|_| is_pod_failing) {
-            failure(inputs, exit)
+            return self.publish_restore(failure(inputs, exit));
         } else if is_awaited {
             State::fails(Reason::Restoring, progress(inputs))
         } else if let Some(fallback) = &self.status.restore_fallback {
@@ -209,9 +209,9 @@ impl Pass<'_> {
             && !inputs.restores_own_archive()
         {
             let message = format!("{}; the nodes are starting", state.message);
-            return self.publish_restore(&State::fails(Reason::Restoring, message));
+            return self.publish_restore(State::fails(Reason::Restoring, message));
         }
-        self.publish_restore(&state);
+        self.publish_restore(state);
     }
 
     /// The failure replaces the other causes, because the nodes know only that they wait.
@@ -220,16 +220,17 @@ impl Pass<'_> {
             .set(Aspect::Change, State::holds(Reason::RestoreFailed, message));
         self.problems
             .set(Aspect::Stall, State::fails(Reason::RestoreFailed, message));
+    }
+
+    fn publish_restore(&mut self, diagnosis: impl Into<Diagnosis>) {
+        let Diagnosis {
+            state,
+            missing_secret,
+        } = diagnosis.into();
         let Inputs {
             observation, plan, ..
         } = self.inputs;
-        if lacks_secret(message) && late_secrets::is_tolerated(observation, plan) {
-            late_secrets::wait(self.problems, Reason::RestoreFailed.into(), message);
-        }
-    }
-
-    fn publish_restore(&mut self, state: &State) {
-        let has_changed = self.report(Aspect::Restore, state);
+        let has_changed = self.report(Aspect::Restore, &state);
         let message = format!("{}: {}", state.reason, state.message);
         let event = match state.reason {
             Reason::Restored => EventReason::Restored,
@@ -241,13 +242,17 @@ impl Pass<'_> {
             }
             Reason::Restoring | Reason::NotRestored => return,
             _ => {
-                let has_options = self.inputs.plan.start.is_undecided();
+                let has_options = plan.start.is_undecided();
                 let advice = if has_options {
                     "; to start without it, see .status.options"
                 } else {
                     ""
                 };
-                self.stall(&format!("{message}{advice}"));
+                let stall = format!("{message}{advice}");
+                self.stall(&stall);
+                if missing_secret.is_some() && late_secrets::is_tolerated(observation, plan) {
+                    late_secrets::wait(self.problems, Reason::RestoreFailed.into(), &stall);
+                }
                 EventReason::RestoreFailed
             }
         };
@@ -274,7 +279,7 @@ fn success(inputs: Inputs<'_>, exit: &Exit) -> State {
     State::holds(Reason::Restored, message)
 }
 
-fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+fn failure(inputs: Inputs<'_>, exit: &Exit) -> Diagnosis {
     let backups = &inputs.cluster.backups;
     let is_requested = (backups.bootstrap.as_ref()).is_some_and(|bootstrap| {
         !inputs.restores_own_archive()
@@ -291,19 +296,20 @@ fn failure(inputs: Inputs<'_>, exit: &Exit) -> State {
 }
 
 /// Describes the failure of a pod that reads the source of `spec.bootstrap`.
-pub(super) fn bootstrap_failure(inputs: Inputs<'_>, exit: &Exit) -> State {
+pub(super) fn bootstrap_failure(inputs: Inputs<'_>, exit: &Exit) -> Diagnosis {
     let reported = State::reported(&exit.reason, &exit.message);
     let Some(bootstrap) = &inputs.cluster.backups.bootstrap else {
-        return reported;
+        return reported.into();
     };
     if let Some(restore) = &bootstrap.restore {
-        let mut state = describe(&reported, "spec.bootstrap.restore.store", &restore.store);
+        let mut diagnosis = describe(&reported, "spec.bootstrap.restore.store", &restore.store);
+        let state = &mut diagnosis.state;
         if state.reason == Reason::ArchiveAmbiguous {
             let fix =
                 "delete the cluster, and create it again with spec.bootstrap.restore.clusterId";
             state.message = format!("{fix}; {}", state.message);
         }
-        state
+        diagnosis
     } else if let Some(snapshot) = &bootstrap.etcd_snapshot {
         describe(
             &reported,
@@ -313,9 +319,9 @@ pub(super) fn bootstrap_failure(inputs: Inputs<'_>, exit: &Exit) -> State {
     } else if exit.is_out_of_memory {
         // A process that the kernel killed has had no chance to name the cause.
         let message = format!("raise spec.resources.limits.memory: {}", exit.message);
-        State::fails(Reason::SourceExceedsMemory, message)
+        State::fails(Reason::SourceExceedsMemory, message).into()
     } else {
-        reported
+        reported.into()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use standby_api::reasons::BackupReason as Reason;
 
-use super::failure::{ARCHIVE_STORE, describe};
+use super::failure::{ARCHIVE_STORE, Diagnosis, describe};
 use super::{Inputs, Pass, State, restore};
 use crate::model::StartVerdict;
 use crate::resources::backup::{self, Task, TaskObjects};
@@ -34,14 +34,14 @@ impl Inputs<'_> {
     }
 
     /// The state of `Restored` while the decision waits for a survey.
-    pub(super) fn survey_state(self) -> State {
+    pub(super) fn survey_state(self) -> Diagnosis {
         let start = &self.plan.start;
         let exit = |task: &Task| survey_result(self.observation, *task).flatten();
         let is_open = |task: &&Task| {
             exit(task).is_none_or(|exit| exit.survey.is_none() && exit.source.is_none())
         };
         let Some(task) = start.surveys.iter().find(is_open) else {
-            return State::fails(Reason::Restoring, &start.why);
+            return State::fails(Reason::Restoring, &start.why).into();
         };
         let archive = self.cluster.backups.archive.as_ref();
         match (
@@ -63,6 +63,7 @@ impl Inputs<'_> {
                     Reason::Restoring,
                     cause.unwrap_or_else(|| start.why.clone()),
                 )
+                .into()
             }
         }
     }
