@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 mod command;
+mod committed;
 mod damage;
 mod decode;
 mod digest;
@@ -37,6 +38,7 @@ mod walk;
 mod writer;
 
 pub use command::{Change, Command, Commit, Metadata, StageId};
+pub use committed::Committed;
 pub use error::StoreError;
 #[cfg(any(test, feature = "memory"))]
 pub use files::MemoryFiles;
@@ -50,4 +52,3 @@ pub use reader::{Blob, Load, Reader, Records, Scan, Scanned, Transaction};
 pub use salvage::{ReadLog, Salvage};
 pub use state::{Observer, ZeoState};
 pub use view::Info;
-pub use writer::Committed;

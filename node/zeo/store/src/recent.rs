@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use standby_zeo_protocol::{Oid, Tid};
 
+use crate::committed::Committed;
 use crate::limits::RECENT_ENTRY_BYTES;
-use crate::writer::Committed;
 
 pub(crate) struct Recent {
     by_previous: BTreeMap<Tid, Committed>,

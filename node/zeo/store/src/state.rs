@@ -8,6 +8,7 @@ use standby_interface::{MachineError, Rebase, SnapshotChunk, SnapshotSource, Sta
 use standby_store::engine::Engine;
 
 use crate::command::Command;
+use crate::committed::Committed;
 use crate::error::StoreError;
 use crate::files::FileSystem;
 use crate::limits::CHECKPOINT_BACKLOG_FACTOR;
@@ -16,7 +17,6 @@ use crate::options::StoreOptions;
 use crate::reader::Reader;
 use crate::resync::{self, Receiver, Source};
 use crate::store::Store;
-use crate::writer::Committed;
 
 /// Is notified on the apply thread, in log order, once a change is readable. Must not block.
 pub trait Observer: Send + Sync {

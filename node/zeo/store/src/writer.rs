@@ -9,26 +9,18 @@ use std::sync::Arc;
 
 use standby_core::{Entry, EntryKind, Epoch, NewHistory};
 use standby_interface::Rebase;
-use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_protocol::Oid;
 
 pub(crate) use appender::Appender;
 use commit::PendingCommit;
 
 use crate::command::Command;
+use crate::committed::Committed;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::limits::CHECKPOINT_BYTES;
 use crate::meta::{Meta, PackPoint};
 use crate::view::Shared;
-
-/// A transaction that has become readable.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Committed {
-    /// The transaction.
-    pub tid: Tid,
-    /// The objects that it changed.
-    pub oids: Arc<[Oid]>,
-}
 
 /// What the next checkpoint must make durable.
 #[derive(Default)]

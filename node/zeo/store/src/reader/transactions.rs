@@ -7,10 +7,10 @@ use standby_zeo_protocol::{Oid, Tid};
 
 use super::Reader;
 use crate::command::Metadata;
+use crate::committed::Committed;
 use crate::error::{Result, StoreError};
 use crate::frame::Record;
 use crate::walk::Walk;
-use crate::writer::Committed;
 
 /// A committed transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 
 use standby_zeo_protocol::Oid;
 
-use super::{Committed, Writer};
+use super::Writer;
 use crate::command::{Change, Commit, StageId};
+use crate::committed::Committed;
 use crate::error::{Result, StoreError};
 use crate::files::FileName;
 use crate::frame::{Header, Record};
