@@ -32,6 +32,7 @@ mod ha;
 mod idle_connections;
 mod kill_loop;
 mod lifecycle;
+mod lockdown;
 mod lost_files;
 mod metrics;
 mod mirror;

@@ -6,10 +6,6 @@ use std::path::{Path, PathBuf};
 
 const LIB: &str = include_str!("../src/lib.rs");
 
-/// The files that import a later layer, each with that layer. `Ledger` depends only on `spec`, and
-/// belongs there.
-const EXCEPTIONS: [(&str, &str); 1] = [("resources/credentials.rs", "model")];
-
 /// The modules in the list of `lib.rs`, the lowest first.
 fn layers() -> Vec<&'static str> {
     let items = LIB.lines().filter_map(|line| line.strip_prefix("//! - "));
@@ -102,10 +98,8 @@ fn each_module_imports_only_earlier_layers() {
     }
     let listed = layers.iter().map(ToString::to_string).collect();
     assert_eq!(modules, listed, "lib.rs must list each module");
-    let exceptions = EXCEPTIONS.map(|(file, layer)| (file.to_owned(), layer.to_owned()));
-    assert_eq!(
-        upward,
-        BTreeSet::from(exceptions),
-        "move what these files import down to their layer"
+    assert!(
+        upward.is_empty(),
+        "move what these files import down to their layer: {upward:?}"
     );
 }

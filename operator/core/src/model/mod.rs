@@ -8,7 +8,6 @@ mod cluster;
 mod event;
 mod feed;
 mod kubernetes;
-mod ledger;
 mod mirror;
 mod moment;
 mod numbers;
@@ -30,7 +29,6 @@ pub use cluster::{ClusterFacts, DesiredResources, GroupFacts, GroupName, Limits,
 pub use event::Event;
 pub use feed::{FeedReport, FeedState, SiteSubscriber, Subscription, Superseded};
 pub use kubernetes::{Container, HeldByFinalizers, HostFacts, PodFacts, PvcFacts};
-pub use ledger::Ledger;
 pub use mirror::{MirrorAnswer, MirrorConfig, MirrorGoal, MirrorReport};
 pub use moment::Moment;
 pub(crate) use numbers::{saturating_i32, saturating_i64};

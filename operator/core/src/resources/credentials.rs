@@ -10,7 +10,7 @@ use standby_core::credentials::Credential;
 
 use super::pki::Authority;
 use super::pod::short_hash;
-use crate::model::Ledger;
+use crate::spec::ledger::Ledger;
 use crate::spec::users::UserSecret;
 use crate::spec::validate::ValidatedCluster;
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::site::own_nodes;
-use crate::model::{Ledger, NodeReport, Observation};
+use crate::model::{NodeReport, Observation};
+use crate::spec::ledger::Ledger;
 use crate::spec::users::Users;
 
 /// A list of users for the primary.

@@ -7,6 +7,7 @@ pub mod groups;
 pub mod interface;
 mod invalid;
 pub mod last_healthy;
+pub mod ledger;
 pub(crate) mod metadata;
 pub mod pod_settings;
 pub mod pod_template;

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use standby_core::credentials::Credential;
 
-use crate::model::{Ledger, Observation};
+use crate::model::Observation;
 use crate::resources::credentials::SERIAL_MAX;
 use crate::resources::protection::lockdown_cause;
+use crate::spec::ledger::Ledger;
 use crate::spec::validate::ValidatedCluster;
 
 /// The state of the users' certificates and of the `NetworkPolicy`s. Each part is `None` until the driver

@@ -44,13 +44,14 @@ use standby_api::{Interface, StandbyCluster, StandbyClusterStatus, StandbyView};
 use standby_core::credentials::Credential;
 use standby_core::{Micros, View};
 use standby_operator_core::backup::ArchiverConfig;
-use standby_operator_core::model::{BackupFacts, Event, Ledger, NodeReport, RelayHosts};
+use standby_operator_core::model::{BackupFacts, Event, NodeReport, RelayHosts};
 use standby_operator_core::observe::FirstSeen;
 use standby_operator_core::reconciler::Round;
 use standby_operator_core::reconciler::balance::Balance;
 use standby_operator_core::reconciler::fleet::Standing;
 use standby_operator_core::resources::backup::Task;
 use standby_operator_core::resources::endpoint_slice::Family;
+use standby_operator_core::spec::ledger::Ledger;
 use standby_operator_core::spec::users::Users;
 use standby_operator_core::spec::validate::ValidatedCluster;
 

@@ -36,6 +36,8 @@ struct Run {
     world: World,
     model: Model,
     held: Vec<Held>,
+    /// Each check has keys of its own, or a new watch on a follower could still get an earlier write.
+    checks: u32,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -85,6 +87,7 @@ impl Run {
             world,
             model,
             held: Vec::new(),
+            checks: 0,
         };
         run.settle().await;
         run
@@ -187,7 +190,8 @@ impl Run {
             let prefix = self.model.prefix_of(held.declaration);
             if let Some(prefix) = prefix.filter(|_| held.watches.is_empty()) {
                 for node in NODES {
-                    let watch = held.client.watch(self.world.address(node), prefix).await;
+                    let key = format!("{prefix}{}", self.checks);
+                    let watch = held.client.watch(self.world.address(node), &key).await;
                     held.watches.push((prefix, watch));
                 }
             }
@@ -204,7 +208,10 @@ impl Run {
                 );
             }
         }
-        self.world.write_to(PREFIXES).await;
+        for prefix in PREFIXES {
+            self.world.write(&format!("{prefix}{}", self.checks)).await;
+        }
+        self.checks += 1;
         for held in &mut self.held {
             let permitted = self.model.prefix_of(held.declaration);
             for (prefix, watch) in held.watches.drain(..) {

@@ -134,16 +134,14 @@ impl World {
         self.status()["primary"].as_str().unwrap().to_owned()
     }
 
-    /// Writes each of `keys` as the administrator.
-    pub async fn write_to(&mut self, keys: [&str; 2]) {
-        for key in keys {
-            self.wait_for("a write", async |world| {
-                let primary = world.address(&world.primary());
-                let client = world.client("db-client-tls").unwrap();
-                client.put(primary, key).await == Some(true)
-            })
-            .await;
-        }
+    /// Writes `key` as the administrator.
+    pub async fn write(&mut self, key: &str) {
+        self.wait_for("a write", async |world| {
+            let primary = world.address(&world.primary());
+            let client = world.client("db-client-tls").unwrap();
+            client.put(primary, key).await == Some(true)
+        })
+        .await;
     }
 
     pub async fn kill_primary(&mut self) {

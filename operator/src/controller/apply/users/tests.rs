@@ -31,6 +31,12 @@ async fn run(context: &Context, cluster: &ValidatedCluster, work: &UsersWork) ->
     outcome.users.expect("the ledger is read")
 }
 
+async fn first_ledger(context: &Context, cluster: &ValidatedCluster) -> Ledger {
+    let ca = Authority::new("db", "shop", Timestamp::now()).expect("a CA");
+    let (_, stored) = read(context, cluster, &ca).await.expect("no error");
+    stored.ledger
+}
+
 #[tokio::test]
 async fn the_secrets_of_removed_users_are_deleted_but_no_foreign_one() {
     let mut operator = labeled("db");
@@ -43,7 +49,11 @@ async fn the_secrets_of_removed_users_are_deleted_but_no_foreign_one() {
         ("secrets/db-user-kept", labeled("db")),
         ("secrets/db-user-taken", labeled("other")),
     ]);
-    let done = run(&context, &with_users(&["kept"]), &UsersWork::default()).await;
+    let cluster = with_users(&["kept"]);
+    let mut work = UsersWork::default();
+    let ledger = work.ledger.insert(first_ledger(&context, &cluster).await);
+    ledger.credentials.valid.retain(|user, _| user == "kept");
+    let done = run(&context, &cluster, &work).await;
     assert_eq!(done.secrets["db-user-kept"], Credential::default());
     let left = ["secrets/db-user-kept", "secrets/db-user-taken"];
     assert_eq!(names_in(&store)[2..], left);

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use standby_core::credentials::Credentials;
 
-use crate::spec::withdrawals::{Declarations, Rotation};
+use super::withdrawals::{Declarations, Rotation};
 
 /// The valid credentials, and the requests that they answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
