@@ -345,6 +345,15 @@ groups:
           description: >-
             More than 5 % of the etcd requests end with a server error.
             `kubectl standby top` shows who loads the cluster.
+      - alert: StandbyReadsDelayed
+        expr: max by (cluster_namespace, cluster_name, cluster_node) (standby_node_longest_read_wait_seconds) >= 10
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Reads wait on {{ $labels.cluster_node }} of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}."
+          description: >-
+            Listings, resumed watches and other large reads have had no turn for 10 s or more.
+            `kubectl standby top` shows who loads the cluster.
       - alert: StandbyImportUnfinished
         expr: max by (cluster_namespace, cluster_name) (standby_zeo_import_in_progress) == 1
         for: 24h

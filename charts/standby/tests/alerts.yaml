@@ -515,6 +515,17 @@ tests:
                 The condition SlowNodes names the cause, and `kubectl standby top` shows who loads the cluster.
               runbook_url: docs/runbook.md#standbynodeslow
 
+  - name: reads that keep getting no turn
+    interval: 1m
+    input_series:
+      - {series: 'standby_node_longest_read_wait_seconds{cluster_name="bad"}', values: 10+60x6}
+      - {series: 'standby_node_longest_read_wait_seconds{cluster_name="busy"}', values: 9x6}
+      - {series: 'standby_node_longest_read_wait_seconds{cluster_name="burst"}', values: 0x3 20 20 0}
+    promql_expr_test:
+      - eval_time: 5m
+        expr: count by (cluster_name) (ALERTS{alertname="StandbyReadsDelayed", alertstate="firing"})
+        exp_samples: [{labels: '{cluster_name="bad"}', value: 1}]
+
   - name: damage, repairs and volumes
     interval: 1m
     input_series:

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use parking_lot::Mutex;
 
 pub use eviction::{Eviction, Holder, Pace, Registration};
+pub use metrics::longest_published_wait;
 pub use turns::{Client, Group, Turn};
 
 /// The memory for responses. Clones share it.

@@ -7,7 +7,7 @@ use standby_core::Epoch;
 use standby_core::replica::{
     LinkState, PeerStatus, PrimaryLink, RefusalReason, RoleKind, Status as CoreStatus,
 };
-use standby_interface::{UsersStatus, ZeoStatus};
+use standby_interface::{UsersStatus, ZeoStatus, budget};
 use standby_store::log::LogReader;
 
 use super::Session;
@@ -25,7 +25,9 @@ impl Session {
             address: address.to_string(),
             wants_bypass: relay.wants_bypass,
         });
+        let read_wait = budget::longest_published_wait().as_micros();
         Some(v1::Pressure {
+            longest_read_wait_us: u64::try_from(read_wait).unwrap_or(u64::MAX),
             starved_relays: starved.collect(),
             ..self.shared.pressure.report()?
         })

@@ -83,6 +83,8 @@ pub const PENDING_STANDBY_STALL_MS: u64 = 1_500;
 pub const BEST_STANDBYS_WAIT_MS: u64 = 200;
 /// How long a node must have been slow before it is reported, and replaced as the standby.
 pub const SLOW_AFTER_MS: u64 = 5_000;
+/// How long a large read must have waited for its turn before its node is reported.
+pub const READS_DELAYED_AFTER_MS: u64 = 10_000;
 /// How long the primary must have been slow before it switches over, which disconnects clients.
 pub const SLOW_PRIMARY_AFTER_MS: u64 = 15_000;
 /// How long a standby must have been slow before it is replaced by a node that shares a zone with

@@ -120,6 +120,7 @@ fn pressure(pressure: v1::Pressure) -> Pressure {
         mtu_probes: pressure.mtu_probes.into_iter().map(probes).collect(),
         traffic_bytes_per_second: pressure.traffic_bytes_per_second,
         is_crowded: pressure.crowded,
+        longest_read_wait: Micros(pressure.longest_read_wait_us),
         starved_relays: pressure.starved_relays.iter().filter_map(starved).collect(),
     }
 }

@@ -1,8 +1,24 @@
-//! The budget's Prometheus metrics.
+//! What the budget publishes: its Prometheus metrics, and its longest wait for the operator.
 
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
 use prometheus::{IntCounterVec, Opts, PullingGauge, Registry};
 
-use super::{Budget, Eviction};
+use super::{Budget, Eviction, Shared};
+
+/// The budgets of this process's servers. A node has one.
+static PUBLISHED: Mutex<Vec<Weak<Shared>>> = Mutex::new(Vec::new());
+
+/// The [longest wait](Budget::longest_wait) of the budgets whose metrics are registered.
+#[must_use]
+pub fn longest_published_wait() -> Duration {
+    let published = PUBLISHED.lock();
+    let budgets = published.iter().filter_map(Weak::upgrade);
+    let waits = budgets.map(|shared| Budget { shared }.longest_wait());
+    waits.max().unwrap_or_default()
+}
 
 impl Eviction {
     pub(super) const fn label(self) -> &'static str {
@@ -24,12 +40,16 @@ pub(super) fn eviction_counters() -> IntCounterVec {
 }
 
 impl Budget {
-    /// Adds the budget's metrics to `registry`.
+    /// Adds the budget's metrics to `registry`, and includes it in [`longest_published_wait`].
     ///
     /// # Errors
     /// If the registry already has the metrics of another budget.
     #[expect(clippy::cast_precision_loss, reason = "Prometheus samples are floats")]
     pub fn register_metrics(&self, registry: &Registry) -> prometheus::Result<()> {
+        let mut published = PUBLISHED.lock();
+        published.retain(|shared| shared.strong_count() > 0);
+        published.push(Arc::downgrade(&self.shared));
+        drop(published);
         let gauge = |name: &str, help: &str, value: fn(&Self) -> u64| {
             let budget = self.clone();
             let gauge = PullingGauge::new(name, help, Box::new(move || value(&budget) as f64))?;

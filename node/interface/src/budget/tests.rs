@@ -282,6 +282,9 @@ async fn the_longest_wait_is_that_of_the_oldest_read_without_a_turn() {
         sleep(Duration::from_secs(10)).await;
     }
     assert_eq!(budget.longest_wait().as_secs(), 20);
+    let registry = prometheus::Registry::new();
+    budget.register_metrics(&registry).unwrap();
+    assert_eq!(longest_published_wait().as_secs(), 20);
     first.await.unwrap();
     sleep(Duration::from_secs(1)).await;
     assert_eq!(budget.longest_wait(), Duration::ZERO);

@@ -139,6 +139,8 @@ string_enum! {
         WritesDelayed = "WritesDelayed",
         /// `SlowNodes`: only nodes that writes do not wait for are slow.
         ReplicaSlow = "ReplicaSlow",
+        /// `SlowNodes`: a node's large reads have had no turn for many seconds.
+        ReadsDelayed = "ReadsDelayed",
         /// `DataDamaged`: the operator will rebuild the damaged nodes.
         Repairing = "Repairing",
         /// `DataDamaged`: a damaged node cannot be rebuilt without manual intervention.

@@ -1,4 +1,4 @@
-//! What a node's kernel counts about its CPU and its network.
+//! What a node's kernel counts about its CPU and its network, and how long the node's reads wait.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -23,6 +23,8 @@ pub struct Pressure {
     pub is_crowded: bool,
     /// The relays that get too little CPU, and whether each would hand its clients to a fallback.
     pub starved_relays: BTreeMap<IpAddr, bool>,
+    /// For how long the oldest large read has waited for its turn or for memory.
+    pub longest_read_wait: Micros,
 }
 
 /// How much CPU a node gets, and could get. Rates are in millicores.
@@ -73,11 +75,17 @@ impl MtuProbes {
 }
 
 impl Pressure {
+    /// Whether a listing or a resumed watch has waited for so long that its client notices.
+    pub(crate) fn delays_reads(&self) -> bool {
+        self.longest_read_wait >= Micros::from_millis(limits::READS_DELAYED_AFTER_MS)
+    }
+
     /// Clears the figures that change with every report, so that two reports differ only if a
     /// shortage has begun or ended.
     pub(super) fn clear_progress(&mut self) {
         let threshold = Micros::from_millis(limits::SLOW_AFTER_MS);
         self.traffic_bytes_per_second = 0;
+        self.longest_read_wait = Micros(self.delays_reads().into());
         self.cpu = self
             .cpu
             .filter(|cpu| cpu.throttled_for.max(cpu.starved_for) >= threshold)

@@ -97,6 +97,7 @@ fn title(inputs: Inputs<'_>, problem: &Problem, unhealthy: &[&str]) -> Option<St
             ([name], _) if let Some(resync) = plan.resyncs.get(*name) => format!("{name} {resync}"),
             _ => format!("Waiting for {}", unhealthy.join(", ")),
         },
+        (A::Latency, Reason::ReadsDelayed) => "Large reads are delayed".into(),
         (A::Latency, _) => {
             let slow = plan.slow_nodes.iter().map(|node| match node.shortage {
                 Some(shortage) => format!("{} is slow ({})", node.name, shortage.label()),

@@ -153,6 +153,7 @@ fn problems(inputs: Inputs<'_>, healthy: usize, cause: &str, spec_error: Option<
     problems.list.extend(storage::warnings(inputs));
     problems.list.extend(inputs.planned(Aspect::Damage));
     problems.list.extend(nodes::slow(inputs));
+    problems.list.extend(nodes::delayed_reads(inputs));
     problems.list.extend(drift::differences(inputs));
     problems.list.extend(users::difference(inputs));
     // These are the least urgent problems of their conditions.

@@ -10,6 +10,7 @@ use super::problem::{Aspect, Problem};
 use crate::health::compatibility::mismatch;
 use crate::health::connectivity::is_resyncing;
 use crate::health::disk;
+use crate::limits;
 use crate::model::{
     DesiredResources, LinkState, NodeFacts, NodeRole, PodFacts, PvcFacts, Shortage, Stream, role_in,
 };
@@ -93,6 +94,25 @@ pub(super) fn slow(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
             ConditionReason::ReplicaSlow
         };
         Aspect::Latency.problem(reason, node.to_string())
+    })
+}
+
+/// The problem of `SlowNodes` if the large reads of some nodes get no turn.
+pub(super) fn delayed_reads(inputs: Inputs<'_>) -> Option<Problem> {
+    let is_delaying = |facts: &NodeFacts| facts.live().is_some_and(|it| it.pressure.delays_reads());
+    let nodes = inputs.observation.all_nodes();
+    let names = nodes.filter_map(|(name, facts)| is_delaying(facts).then_some(name.as_str()));
+    let names = Vec::from_iter(names);
+    (!names.is_empty()).then(|| {
+        let message = format!(
+            "large reads have waited for more than {} s on {}",
+            limits::READS_DELAYED_AFTER_MS / 1_000,
+            names.join(", ")
+        );
+        let remedy = "find the client that reads the most with `kubectl standby top`, or raise \
+                      the CPU and the memory in spec.resources";
+        let problem = Aspect::Latency.problem(ConditionReason::ReadsDelayed, message);
+        problem.with_remedy(remedy)
     })
 }
 

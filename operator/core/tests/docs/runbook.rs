@@ -66,7 +66,7 @@ fn conditions_of(reason: ConditionReason) -> &'static [&'static str] {
         | Reason::SiteReason(_) => &[],
         Reason::Repairing | Reason::RepairBlocked | Reason::HashMismatch => &[DATA_DAMAGED],
         Reason::InternalError => &[AVAILABLE, SAFE, STALLED],
-        Reason::WritesDelayed | Reason::ReplicaSlow => &[SLOW_NODES],
+        Reason::WritesDelayed | Reason::ReplicaSlow | Reason::ReadsDelayed => &[SLOW_NODES],
         Reason::ImportInProgress => &[IMPORTING],
         Reason::InodesLow
         | Reason::PackFailed

@@ -48,6 +48,24 @@ fn a_slow_node_is_named_with_its_latency_and_its_peers() {
 }
 
 #[test]
+fn a_node_whose_reads_get_no_turn_is_named() {
+    let with_wait = |millis| {
+        let mut observation = observed(Some(healthy_view()));
+        observation.report_of(2).pressure.longest_read_wait = Micros::from_millis(millis);
+        after(&observation, 0)
+    };
+    assert_eq!(with_wait(9_999), with_wait(0));
+    let status = with_wait(10_000);
+    assert_eq!(status.phase.as_deref(), Some("Large reads are delayed"));
+    assert_eq!(conditions(&status)[0], "Ready=True ClusterIsReady");
+    assert_eq!(conditions(&status)[5..], ["SlowNodes=True ReadsDelayed"]);
+    let message = &status.conditions[5].message;
+    let expected = "large reads have waited for more than 10 s on db-2; find the client";
+    assert!(message.starts_with(expected), "{message}");
+    assert_eq!(status, with_wait(60_000));
+}
+
+#[test]
 fn one_of_two_standbys_is_safe_but_not_ready() {
     let mut observation = observed(Some(healthy_view()));
     observation.cluster.synchronous_standbys = 2;
