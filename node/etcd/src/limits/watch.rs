@@ -27,6 +27,8 @@ pub const WATCH_HISTORY_WATCHERS_MIN: usize = 1_024;
 pub const WATCH_SCAN_MAX_BYTES: usize = 16 << 20;
 /// Maximum number of changed keys that one history read searches, and of the changes that it takes from them.
 pub const WATCH_INDEX_KEYS_MAX: usize = 10_000;
+/// That search releases the state's lock after this many keys.
+pub const WATCH_INDEX_SLICE_KEYS: usize = 10_000;
 /// Fewer revisions than this are cheaper to scan than to search the index for.
 pub const WATCH_SEARCH_REVISIONS_MIN: i64 = 100;
 /// Revisions are batched into one response up to this size.

@@ -17,7 +17,7 @@ mod versions;
 pub(super) mod work;
 
 use std::convert::Infallible;
-use std::ops::{ControlFlow, Range};
+use std::ops::{ControlFlow, Deref, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +26,7 @@ pub(crate) use self::batch::{Change, LoadBatch};
 use self::listings::Listings;
 use self::tree::{Node, Span};
 use self::versions::Versions;
-use crate::limits::INDEX_NODE_ITEMS_MAX;
+use crate::limits::{INDEX_NODE_ITEMS_MAX, WATCH_INDEX_SLICE_KEYS};
 use crate::memory::Footprint;
 
 /// A revision and the number of a change within it.
@@ -224,8 +224,11 @@ impl KeyIndex {
     /// Returns the changes to `ranges` in order, from the revision `from` on. The second value is the
     /// revision up to which they are complete: `to`, or less if there are more than `max`. Returns `None`
     /// if about `max` keys or more have changed, or if `from` alone has about that many changes.
-    pub fn changes<'a>(
-        &self,
+    ///
+    /// It calls `lock` again after each [`WATCH_INDEX_SLICE_KEYS`], so that writes need not wait for its end.
+    /// Those must be later than `to`, and the caller must check for a compaction afterwards.
+    pub fn changes<'a, G: Deref<Target = Self>>(
+        lock: impl Fn() -> Option<G>,
         ranges: impl Iterator<Item = KeyRange<'a>>,
         from: i64,
         mut to: i64,
@@ -238,24 +241,37 @@ impl KeyIndex {
         let mut work = 0;
         for range in ranges {
             let before = work;
-            let searched = self.walk(range, &is_unchanged, &mut |_, versions| {
-                let mut changes = versions.changes_from(from).peekable();
-                work += changes.peek().map_or(1, |_| INDEX_NODE_ITEMS_MAX);
-                for rev in changes {
-                    if rev.main > to {
-                        break;
+            let mut next = Some(range.key.to_vec());
+            while let Some(key) = &next {
+                let mut visited = 0;
+                let rest = KeyRange { key, ..range };
+                let searched = lock()?.walk(rest, &is_unchanged, &mut |key, versions| {
+                    visited += 1;
+                    if visited > WATCH_INDEX_SLICE_KEYS {
+                        return ControlFlow::Break(Some(key.to_vec()));
                     }
-                    revs.push(rev);
-                    if revs.len() > max {
-                        to = revs.select_nth_unstable(max / 2).1.main - 1;
-                        revs.retain(|rev| rev.main <= to);
+                    let mut changes = versions.changes_from(from).peekable();
+                    work += changes.peek().map_or(1, |_| INDEX_NODE_ITEMS_MAX);
+                    for rev in changes {
+                        if rev.main > to {
+                            break;
+                        }
+                        revs.push(rev);
+                        if revs.len() > max {
+                            to = revs.select_nth_unstable(max / 2).1.main - 1;
+                            revs.retain(|rev| rev.main <= to);
+                        }
                     }
-                }
-                continue_if(work <= work_max && to >= from)
-            });
+                    continue_if(work <= work_max && to >= from).map_break(|()| None)
+                });
+                next = match searched {
+                    ControlFlow::Break(resume_at) => Some(resume_at?),
+                    ControlFlow::Continue(()) => None,
+                };
+            }
             // A range without keys also costs a search.
             work = work.max(before + INDEX_NODE_ITEMS_MAX);
-            if searched.is_break() || work > work_max {
+            if work > work_max {
                 return None;
             }
         }

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 
 use super::core::{Core, Shared, decode, fetch, fetch_from, missing};
 use super::image::Image;
-use super::index::{KeyRange, Rev};
+use super::index::{KeyIndex, KeyRange, Rev};
 use super::leases::{Grant, LeaseChanges};
 use super::ledger::{Ledger, counting, record_cost};
 use super::read_ahead::ReadAhead;
@@ -443,7 +443,7 @@ type Record = Result<(Rev, Bytes), EtcdError>;
 /// Looks up the changes that may match `filter` in the index, if that is cheap. After a change of primary
 /// all watches resume, and this saves each of them from scanning every other key's history.
 fn indexed_changes(
-    core: &Core,
+    view: &ReadView,
     from: i64,
     to: i64,
     filter: &dyn KeyFilter,
@@ -455,7 +455,8 @@ fn indexed_changes(
         let (key, end) = range.ends();
         KeyRange::new(key, end)
     });
-    core.index.changes(ranges, from, to, WATCH_INDEX_KEYS_MAX)
+    let lock = || Some(RwLockReadGuard::map(view.readable().ok()?, |it| &it.index));
+    KeyIndex::changes(lock, ranges, from, to, WATCH_INDEX_KEYS_MAX)
 }
 
 fn push_event(revisions: &mut Vec<RevisionEvents>, rev: Rev, event: Event) {
@@ -480,12 +481,10 @@ impl ReadView {
         limit_bytes: usize,
     ) -> Result<HistoryChunk, HistoryError> {
         let replaced = |_| HistoryError::Replaced;
-        let before = self.readable().map(|core| {
-            let to = to.min(core.readable);
-            (to, core.restores, indexed_changes(&core, from, to, filter))
-        });
-        let (to, restores, indexed) = before.map_err(replaced)?;
-        let read = if let Some((revs, to)) = indexed {
+        let before = self.readable().map(|core| (core.readable, core.restores));
+        let (readable, restores) = before.map_err(replaced)?;
+        let to = to.min(readable);
+        let read = if let Some((revs, to)) = indexed_changes(self, from, to, filter) {
             self.collect_events(self.records_at(revs), to, filter, limit_bytes)
         } else if from <= to {
             self.collect_events(self.records_between(from, to), to, filter, limit_bytes)

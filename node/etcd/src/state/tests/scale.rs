@@ -12,6 +12,7 @@ use crate::memory::Allowance;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::state::index::work::steps_of;
+use crate::state::index::{KeyIndex, KeyRange};
 use crate::watch::{Interest, ItemKind, WatchHub};
 
 fn key(number: usize) -> String {
@@ -195,9 +196,9 @@ fn resuming_a_watch_on_quiet_keys_does_not_search_them() {
         put_keys(&mut m, 0..keys);
         put_keys(&mut m, 7..8);
         let core = m.state.shared.core.read();
-        let quiet = std::iter::once(crate::state::index::KeyRange::new(b"k", b"l"));
+        let quiet = std::iter::once(KeyRange::new(b"k", b"l"));
         steps_of(|| {
-            let (revs, to) = core.index.changes(quiet, 3, 9, 1_000).unwrap();
+            let (revs, to) = KeyIndex::changes(|| Some(&core.index), quiet, 3, 9, 1_000).unwrap();
             assert_eq!((revs.len(), to), (1, 9));
         })
     });
@@ -211,10 +212,29 @@ fn scattered_changes_to_a_large_prefix_are_found_in_the_index() {
     put_keys(&mut m, (0..30_000).step_by(75));
     let core = m.state.shared.core.read();
     let changes = |max| {
-        let prefix = std::iter::once(crate::state::index::KeyRange::new(b"k", b"l"));
-        core.index.changes(prefix, 3, 9, max)
+        let prefix = std::iter::once(KeyRange::new(b"k", b"l"));
+        KeyIndex::changes(|| Some(&core.index), prefix, 3, 9, max)
     };
     let (revs, to) = changes(WATCH_INDEX_KEYS_MAX).expect("no scan of the history is needed");
     assert_eq!((revs.len(), to), (400, 9));
     assert_eq!(changes(400), None, "unchanged keys still count");
+}
+
+#[test]
+fn a_long_search_for_changes_lets_writes_pass() {
+    let mut m = Machine::new();
+    put_keys(&mut m, 0..30_000);
+    put_keys(&mut m, (0..30_000).step_by(10));
+    let core = &m.state.shared.core;
+    let locks = std::cell::Cell::new(0);
+    let lock = || {
+        assert!(!core.is_locked());
+        locks.set(locks.get() + 1);
+        Some(parking_lot::RwLockReadGuard::map(core.read(), |it| {
+            &it.index
+        }))
+    };
+    let prefix = std::iter::once(KeyRange::new(b"k", b"l"));
+    let (revs, _) = KeyIndex::changes(lock, prefix, 3, 9, WATCH_INDEX_KEYS_MAX).unwrap();
+    assert_eq!((revs.len(), locks.get()), (3_000, 3));
 }

@@ -165,7 +165,8 @@ impl Run {
         later.sort_unstable();
         for max in [2 * self.model.len() + 2, usize::MAX] {
             let overlapping = [every_key(), every_key()].into_iter();
-            let Some((revs, to)) = index.changes(overlapping, revision + 1, i64::MAX, max) else {
+            let found = KeyIndex::changes(|| Some(index), overlapping, revision + 1, i64::MAX, max);
+            let Some((revs, to)) = found else {
                 assert!(2 * later.len() > max, "few changes are always found");
                 continue;
             };
