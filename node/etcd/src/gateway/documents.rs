@@ -27,6 +27,27 @@ pub(super) struct Documents {
     account: Arc<Account>,
 }
 
+/// A value that arrived in several parts, with the charge for it.
+struct Joined {
+    bytes: Vec<u8>,
+    _memory: Option<Charge>,
+}
+
+impl Joined {
+    fn into_bytes(bytes: Vec<u8>, memory: Option<Charge>) -> Bytes {
+        Bytes::from_owner(Self {
+            bytes,
+            _memory: memory,
+        })
+    }
+}
+
+impl AsRef<[u8]> for Joined {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Documents {
     pub(super) fn new(body: Body, limits: MessageLimits, extensions: &http::Extensions) -> Self {
         Self {
@@ -69,7 +90,7 @@ impl Documents {
             }
             joined.extend_from_slice(&part);
             if end.is_some() {
-                return Ok(Some(joined.into()));
+                return Ok(Some(Joined::into_bytes(joined, memory)));
             }
             memory.iter_mut().for_each(Charge::note_waiting);
             if !self.receive().await? {
@@ -77,7 +98,7 @@ impl Documents {
                     return Ok(None);
                 }
                 scanner.finish().map_err(Status::invalid_argument)?;
-                return Ok(Some(joined.into()));
+                return Ok(Some(Joined::into_bytes(joined, memory)));
             }
         }
     }
@@ -118,3 +139,6 @@ fn too_large(given: u64, max: usize) -> Status {
          --max-request-bytes"
     ))
 }
+
+#[cfg(test)]
+mod tests;
