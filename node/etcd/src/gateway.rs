@@ -18,15 +18,13 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Version, header};
 use http_body_util::{Full, StreamBody};
 use hyper::body::Frame;
-use standby_interface::Limit;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
 use crate::call::{Call, Reserved};
 use crate::error::EtcdError;
-use crate::limits::{GATEWAY_BODY_MS, GATEWAY_QUEUED_MS};
+use crate::limits::GATEWAY_BODY_MS;
 use crate::listing::ListingBody;
 use crate::server::messages::{Item, Messages};
 use crate::server::{Dialed, Handler, MessageLimits, Peer};
@@ -45,17 +43,14 @@ pub(crate) struct Gateway {
     routes: Routes,
     guard: Arc<Guard>,
     limits: MessageLimits,
-    /// Limits the calls of all clients together, because etcd's gateway is one gRPC connection.
-    calls: Option<Arc<Semaphore>>,
 }
 
 impl Gateway {
-    pub(crate) fn new(guard: Arc<Guard>, limits: MessageLimits, calls_max: Option<u32>) -> Self {
+    pub(crate) fn new(guard: Arc<Guard>, limits: MessageLimits) -> Self {
         Self {
             routes: Routes::new(),
             guard,
             limits,
-            calls: calls_max.map(|max| Arc::new(Semaphore::new(max as usize))),
         }
     }
 
@@ -86,7 +81,6 @@ impl Gateway {
         if parts.method != Method::POST {
             return Err(Status::unimplemented("Method Not Allowed"));
         }
-        let permit = self.admit().await?;
         let documents = Documents::new(body, self.limits.clone(), &parts.extensions);
         let mut invalid_request = None;
         let body = if route.streams_requests {
@@ -115,7 +109,6 @@ impl Gateway {
             early_status: Status::from_header_map(response.headers()),
             messages: Messages::new(response.into_body()),
             invalid_request,
-            _permit: permit,
         };
         if route.streams_responses {
             let response = response_stream(responses, Arc::clone(route), reply).await;
@@ -138,17 +131,6 @@ impl Gateway {
         let body = listing::to_json(listed, &json, self.routes.key_value.clone());
         response.extensions_mut().insert(body);
         Ok(response)
-    }
-
-    async fn admit(&self) -> Result<Option<OwnedSemaphorePermit>, EtcdError> {
-        let Some(calls) = &self.calls else {
-            return Ok(None);
-        };
-        let limit = Duration::from_millis(GATEWAY_QUEUED_MS);
-        match timeout(limit, Arc::clone(calls).acquire_owned()).await {
-            Ok(Ok(permit)) => Ok(Some(permit)),
-            _ => Err(EtcdError::TooManyRequests(Limit::Calls)),
-        }
     }
 }
 
@@ -222,7 +204,6 @@ struct Responses {
     early_status: Option<Status>,
     /// Why the call's request stream ended early.
     invalid_request: Option<Arc<OnceLock<Status>>>,
-    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Responses {

@@ -45,8 +45,8 @@ pub struct ListenOptions {
           value_parser = advertised)]
     advertise_client_urls: Option<String>,
 
-    /// Maximum number of concurrent calls on each HTTP/2 connection, and in the JSON gateway as a
-    /// whole. Further calls wait. Default: unlimited.
+    /// Maximum number of concurrent calls on each HTTP/2 connection. Further calls wait. Default:
+    /// unlimited.
     #[arg(long, env = "STANDBY_MAX_CONCURRENT_STREAMS", value_name = "COUNT",
           value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) max_concurrent_streams: Option<u32>,

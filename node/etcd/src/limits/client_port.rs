@@ -56,7 +56,5 @@ pub const GATEWAY_QUOTED_BYTES: usize = 256;
 pub const GATEWAY_BODY_MS: u64 = 60_000;
 /// How long the unused rest of such a body is read.
 pub const GATEWAY_DISCARD_MS: u64 = 2_000;
-/// How long a JSON request waits for others to end under `--max-concurrent-streams`.
-pub const GATEWAY_QUEUED_MS: u64 = 30_000;
 /// Timeout of an HTTP health check.
 pub const HEALTH_CHECK_MS: u64 = 5_000;

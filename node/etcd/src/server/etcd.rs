@@ -54,7 +54,7 @@ pub struct ServerOptions {
     pub departures: Departures,
     /// The clients that get one because they bypass a relay.
     pub bypasses: Bypasses,
-    /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
+    /// The limit on the concurrent calls of each HTTP/2 connection.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
     pub without_gateway: bool,
@@ -119,7 +119,7 @@ impl EtcdServer {
         memory.budget().register_metrics(&options.registry)?;
         let limits = MessageLimits::new(node.limits(), memory.clone());
         let guard = Arc::clone(node.guard());
-        let gateway = || Gateway::new(guard, limits.clone(), options.max_concurrent_streams);
+        let gateway = || Gateway::new(guard, limits.clone());
         let conversions = Arc::new(Conversions {
             gateway: (!options.without_gateway).then(gateway),
             limits: limits.clone(),

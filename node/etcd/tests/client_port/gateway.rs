@@ -132,21 +132,15 @@ async fn body_far_above_the_limit_is_refused_before_it_is_parsed() {
 }
 
 #[tokio::test]
-async fn call_over_the_stream_limit_waits_for_a_client_to_leave() {
+async fn the_stream_limit_applies_to_each_connection() {
     let server = LocalServer::start_with(ServerOptions {
         max_concurrent_streams: Some(1),
         ..ServerOptions::default()
     });
     let server = server.await;
-    let watch = send(&server.url, request("/v3/watch", WATCH)).await;
-    let url = server.url.clone();
-    let waiting = tokio::spawn(async move { post(&url, "/v3/kv/put", PUT).await });
-    let mut kv = KvClient::new(connect(&server).await);
-    for _ in 0..20 {
-        kv.put(put("b")).await.unwrap();
-    }
-    drop(watch);
-    assert_eq!(waiting.await.unwrap().1["header"]["revision"], "22");
+    let _watch = send(&server.url, request("/v3/watch", WATCH)).await;
+    let (status, body) = post(&server.url, "/v3/kv/put", PUT).await;
+    assert_eq!((status, &body["header"]["revision"]), (200, &json!("2")));
 }
 
 #[tokio::test]
