@@ -20,6 +20,7 @@ mod handshakes;
 mod listen;
 pub(crate) mod messages;
 pub(crate) mod not_primary;
+mod observe;
 mod operations;
 mod peer;
 mod ping_acks;

@@ -13,7 +13,7 @@ use tower::Service;
 
 use super::request_size::{Limited, MessageLimits};
 use super::switchover::SwitchoverProxy;
-use super::watch;
+use super::{observe, watch};
 use crate::call::{Call, read_ahead};
 use crate::http::HttpApi;
 use crate::pb::etcdserverpb::auth_server::AuthServer;
@@ -47,6 +47,7 @@ pub(super) struct Servers<H> {
     pub auth: AuthServer<AuthService>,
     pub lock: LockServer<QueueService>,
     pub election: ElectionServer<QueueService>,
+    pub observe: QueueService,
     /// The HTTP endpoints of `usage` and `top`.
     pub diagnosis: DiagnosisService,
     /// The limits on the messages of the KV service.
@@ -129,6 +130,14 @@ impl<H: Health> Servers<H> {
             Some("etcdserverpb.Maintenance") => self.maintenance.clone().call(single(request)),
             Some("etcdserverpb.Cluster") => self.cluster.clone().call(single(request)),
             Some("v3lockpb.Lock") => self.lock.clone().call(single(request)),
+            Some("v3electionpb.Election") if path.ends_with("Election/Observe") => {
+                let (service, bytes_max) = (self.observe.clone(), self.limits.message_bytes());
+                let request = single(request);
+                Box::pin(async move {
+                    let opened = observe::open(&service, request, bytes_max).await;
+                    Ok(opened.unwrap_or_else(Status::into_http))
+                })
+            }
             Some("v3electionpb.Election") => self.election.clone().call(single(request)),
             Some("grpc.health.v1.Health") => self.health.clone().call(single(request)),
             Some("etcdserverpb.Auth") => self.auth.clone().call(single(request)),

@@ -220,6 +220,7 @@ impl EtcdServer {
                 .max_decoding_message_size(limits.message_bytes()),
             election: ElectionServer::new(QueueService::new(node.clone(), self.hub.clone()))
                 .max_decoding_message_size(limits.message_bytes()),
+            observe: QueueService::new(node.clone(), self.hub.clone()),
             diagnosis: self.diagnosis.clone(),
             limits: limits.clone(),
             health,

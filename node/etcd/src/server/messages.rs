@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
-use http::HeaderMap;
+use http::{HeaderMap, HeaderValue, Response, header};
 use http_body_util::BodyExt as _;
 use standby_core::texts::etcd::TOO_LARGE;
 use standby_interface::Limit;
@@ -23,6 +23,14 @@ pub(crate) fn finish(mut framed: Vec<u8>, is_compressed: bool) -> Result<Bytes, 
     framed[0] = is_compressed.into();
     framed[1..PREFIX_BYTES].copy_from_slice(&length.to_be_bytes());
     Ok(framed.into())
+}
+
+/// The response of a call that encodes its own `body`.
+pub(super) fn response(body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    let grpc = HeaderValue::from_static("application/grpc");
+    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
+    response
 }
 
 /// A part of a gRPC body.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::{HeaderValue, Request, Response, header};
+use http::{Request, Response};
 use tonic::body::Body;
 use tonic::codec::Codec as _;
 use tonic::{Status, Streaming};
@@ -21,8 +21,5 @@ pub(super) async fn open(
     let decoder = SmallBuffers::<(), WatchRequest>::default().decoder();
     let request = request.map(|body| Streaming::new_request(decoder, body, None, None));
     let body = service.watch(tonic::Request::from_http(request)).await?;
-    let mut response = Response::new(body);
-    let grpc = HeaderValue::from_static("application/grpc");
-    response.headers_mut().insert(header::CONTENT_TYPE, grpc);
-    Ok(response)
+    Ok(super::messages::response(body))
 }

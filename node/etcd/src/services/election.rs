@@ -158,9 +158,6 @@ impl Observer {
     }
 
     async fn next_head(&mut self) -> Result<Response<RangeResponse>, Status> {
-        // The encoder polls once more before it passes on a message, and then not until the client has
-        // read that. A wait that began in this poll would leave its turn or its events unclaimed.
-        tokio::task::yield_now().await;
         loop {
             let (key, end) = match &self.leader {
                 Some(leader) => (leader, &Bytes::new()),
