@@ -68,6 +68,7 @@ struct Used {
     /// Whether the current revision is the compacted one.
     is_fully_compacted: AtomicBool,
     inline_reads: OnceLock<Semaphore>,
+    returned_values: OnceLock<Arc<Semaphore>>,
 }
 
 fn load(amount: &AtomicU64) -> u64 {

@@ -64,6 +64,8 @@ pub(crate) struct Connection {
     unflushed_errors: AtomicU64,
     /// A read that waits for either of those.
     pub(super) blocked_read: AtomicWaker,
+    /// Held by the write that is next to wait for the memory of its response, so that connections take turns.
+    pub(super) returning: tokio::sync::Mutex<()>,
     table: Mutex<Charge>,
     _buffers: Charge,
     _reclaimable: Option<Reclaimable>,
@@ -114,6 +116,7 @@ impl Connection {
             open_refusals: AtomicU64::new(0),
             unflushed_errors: AtomicU64::new(0),
             blocked_read: AtomicWaker::new(),
+            returning: tokio::sync::Mutex::default(),
             table: Mutex::new(account.charge(Purpose::Table, 0)),
             _buffers: account.charge(Purpose::Connection, 0),
             _reclaimable: None,

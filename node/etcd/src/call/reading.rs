@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use standby_interface::Limit;
 use standby_interface::budget::{Reservation, Turn};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tonic::Response;
 
@@ -134,19 +135,27 @@ impl Call {
         })
     }
 
-    /// Returns the memory to encode a response of `bytes`, and waits for it unless `reserved` is enough.
-    /// After a timeout the call continues without a reservation, because its write is committed and
-    /// must be answered.
-    pub(crate) async fn reserve(
+    /// Waits until this call's write may return values of `bytes`. Hold the result until they are reserved.
+    pub(crate) async fn admit_returned_values(
         &self,
-        reserved: Option<Reservation>,
-        bytes: usize,
-    ) -> Option<Reservation> {
-        let reserved_bytes = reserved.as_ref().map_or(0, Reservation::bytes);
-        if bytes <= self.memory().frame_bytes() || reserved_bytes >= bytes as u64 {
-            return reserved;
+        bytes: u64,
+    ) -> Result<Option<OwnedSemaphorePermit>, EtcdError> {
+        let admitted = timeout(Duration::from_millis(TURN_WAIT_MS), async {
+            let _next = self.connection().returning.lock().await;
+            self.memory().admit_returned_values(bytes).await
+        });
+        admitted.await.map_err(|_| {
+            Limit::ResponseMemory.record(None);
+            EtcdError::Timeout
+        })
+    }
+
+    /// Waits for the memory to encode a response of `bytes`. After a timeout the call continues without a
+    /// reservation, because its write is committed and must be answered.
+    pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
+        if bytes <= self.memory().frame_bytes() {
+            return None;
         }
-        drop(reserved);
         let (_turn, memory) = self.turn(bytes as u64).await.ok()?;
         Some(memory)
     }

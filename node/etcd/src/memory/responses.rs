@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use standby_interface::budget::Budget;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{Allowance, Charge, Memory, Purpose, Used, load};
 use crate::limits::{
@@ -13,6 +13,9 @@ use crate::limits::{
 
 /// Unwritten frames get the limit divided by this, as a cache does.
 const MEMORY_FRAMES_DIVISOR: u64 = 32;
+
+/// The values that waiting writes will return get the limit divided by this.
+const MEMORY_RETURNED_DIVISOR: u64 = 16;
 
 impl Used {
     /// The memory that a response may take if no other is in progress, beside the connections and
@@ -61,6 +64,17 @@ impl Memory {
         let largest = self.used.response_max(0).unwrap_or(u64::MAX);
         let free = largest.saturating_sub(reserved);
         Allowance::up_to(free.max(MEMORY_PER_WRITE_BYTES))
+    }
+
+    /// Waits until a write may return values of `bytes`. They have a share of their own, because a write
+    /// may wait for a standby, which reads must not. A write that exceeds the share takes all of it.
+    pub(crate) async fn admit_returned_values(&self, bytes: u64) -> Option<OwnedSemaphorePermit> {
+        let share = self.limit().map(|limit| limit / MEMORY_RETURNED_DIVISOR);
+        let share = share.unwrap_or(BUDGET_DEFAULT_BYTES);
+        let kib = |bytes: u64| u32::try_from(bytes.div_ceil(1 << 10)).unwrap_or(u32::MAX);
+        let create = || Arc::new(Semaphore::new(kib(share) as usize));
+        let permits = Arc::clone(self.used.returned_values.get_or_init(create));
+        permits.acquire_many_owned(kib(bytes.min(share))).await.ok()
     }
 
     /// The permits for reading a range outside a turn.

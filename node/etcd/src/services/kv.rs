@@ -5,7 +5,7 @@ mod traced;
 
 use prost::Message;
 use standby_core::Position;
-use standby_interface::budget::Reservation;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Request, Response, Status};
 
 use super::guard::{Credentials, api_server, root_role};
@@ -109,7 +109,7 @@ impl KvService {
 /// A write that returns values, and the memory that it has reserved for them.
 struct Returning {
     call: Call,
-    memory: Option<Reservation>,
+    memory: Option<OwnedSemaphorePermit>,
 }
 
 /// Responds to a write. The values that it returns may have grown since it reserved for them.
@@ -117,8 +117,9 @@ async fn respond<M: Message>(returning: Option<Returning>, response: M) -> Respo
     let Some(Returning { call, memory }) = returning else {
         return Response::new(response);
     };
-    let memory = call.reserve(memory, response.encoded_len()).await;
-    Reserved::attach(Response::new(response), memory)
+    let reserved = call.reserve(response.encoded_len()).await;
+    drop(memory);
+    Reserved::attach(Response::new(response), reserved)
 }
 
 #[tonic::async_trait]

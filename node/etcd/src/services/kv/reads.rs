@@ -1,6 +1,6 @@
 //! Reads what a KV call returns, within the memory budget.
 
-use standby_interface::budget::Reservation;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Response;
 
 use crate::call::{Call, Effort, Reserved};
@@ -94,7 +94,7 @@ pub(super) async fn reserve_for_write(
     view: &ReadView,
     effort: Effort,
     read: impl Fn(&mut Allowance) -> Result<(), EtcdError>,
-) -> Result<Option<Reservation>, EtcdError> {
+) -> Result<Option<OwnedSemaphorePermit>, EtcdError> {
     // Without a memory limit, the memory for single keys is reserved after the write. That saves
     // the usual transaction a read.
     if effort == Effort::Point && view.memory().limit().is_none() {
@@ -106,7 +106,12 @@ pub(super) async fn reserve_for_write(
     };
     let max_bytes = view.memory().half_response_max();
     let mut counted = call.read(effort, max_bytes, count).await?;
-    Ok(Reserved::take(counted.extensions_mut()))
+    // The write may wait for long, so the memory of the read returns to the budget now.
+    match Reserved::take(counted.extensions_mut()).map(|memory| memory.bytes()) {
+        // Boxed, so that the futures of other writes stay small.
+        Some(bytes) => Box::pin(call.admit_returned_values(bytes)).await,
+        None => Ok(None),
+    }
 }
 
 /// The effort of reading what a transaction compares and returns; `None` if it returns no value.
