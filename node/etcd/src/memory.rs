@@ -21,6 +21,7 @@ mod reclaimer;
 mod responses;
 mod shares;
 mod tenants;
+mod trial;
 mod victims;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -47,6 +48,7 @@ use pool::Pool;
 pub(crate) use pressure::{CALLS_PER_CONNECTION_MIN, Pressure};
 pub(crate) use reclaimer::Reclaimable;
 use shares::EtcdShares;
+pub(crate) use trial::{TRIAL_REVIEW, Verdict};
 
 /// The process's memory limit and its use. Cheap to clone.
 #[derive(Clone, Debug, Default)]

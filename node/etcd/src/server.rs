@@ -17,6 +17,7 @@ mod gzip;
 mod ha;
 mod half_close;
 mod handshakes;
+mod hold;
 mod listen;
 pub(crate) mod messages;
 pub(crate) mod not_primary;

@@ -10,7 +10,7 @@ use prost::encoding::{bytes, int64};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const SLOW_READ_BYTES: usize = 16 << 10;
 /// Limits a slow client to 64 KiB per second.
@@ -273,19 +273,33 @@ impl Script {
 pub struct Crowd {
     clients: JoinSet<()>,
     received: Arc<AtomicU64>,
+    connect_timeout: Option<Duration>,
 }
 
 impl Crowd {
+    /// A crowd whose clients dial again if the server has sent nothing within `limit`, as gRPC's do.
+    #[must_use]
+    pub fn with_connect_timeout(limit: Duration) -> Self {
+        Self {
+            connect_timeout: Some(limit),
+            ..Self::default()
+        }
+    }
+
     /// Starts `count` clients of `address`.
     pub fn add(&mut self, address: &str, script: &Script, pace: Pace, count: usize) {
         for _ in 0..count {
             let address = address.to_owned();
             let script = script.clone();
             let received = Arc::clone(&self.received);
+            let limit = self.connect_timeout;
             self.clients.spawn(async move {
                 // Errors are expected, because an overloaded server refuses or disconnects clients.
                 loop {
-                    if session(&address, &script, pace, &received).await.is_err() {
+                    if session(&address, &script, pace, limit, &received)
+                        .await
+                        .is_err()
+                    {
                         sleep(RECONNECT_PAUSE).await;
                     }
                 }
@@ -304,6 +318,7 @@ async fn session(
     address: &str,
     script: &Script,
     pace: Pace,
+    connect_timeout: Option<Duration>,
     received: &AtomicU64,
 ) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(address).await?;
@@ -318,6 +333,9 @@ async fn session(
         std::future::pending().await
     };
     let receive = async {
+        if let Some(limit) = connect_timeout {
+            timeout(limit, reader.peek(&mut [0])).await??;
+        }
         match (pace, script.end) {
             (Pace::Stalled, _) => std::future::pending().await,
             (_, End::Streams(open)) => read_streams(reader, open, pace, received).await.map(drop),

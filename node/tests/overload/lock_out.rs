@@ -431,6 +431,28 @@ async fn newcomers_are_served_beside_a_large_crowd_of_their_address() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "takes half a minute; runs with --full"]
+async fn no_newcomer_is_held_beside_a_crowd_that_gives_up_on_silent_connections() -> Result<()> {
+    let _machine = take_machine().await?;
+    let node = Node::start().await?;
+    let mut crowd = Crowd::with_connect_timeout(CLIENT_TIMEOUT);
+    let script = Script::watch(WATCHED, 0, 1);
+    for _ in 0..LARGE_CROWD / 100 {
+        crowd.add(&node.address, &script, Pace::Greedy, 100);
+        sleep(Duration::from_millis(200)).await;
+    }
+    node.await_calm().await?;
+    // They arrive throughout one cycle of the crowd, and get one attempt each.
+    for number in 0..10 {
+        let write = async { anyhow::Ok(node.connect(None).await?.put("new", "", None).await?) };
+        let written = timeout(CLIENT_TIMEOUT, write).await;
+        written.with_context(|| format!("newcomer {number}"))??;
+        sleep(CLIENT_TIMEOUT / 10).await;
+    }
+    node.await_small_newcomer(None).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keys_of_different_lengths_reuse_each_others_memory() -> Result<()> {
     let _machine = take_machine().await?;
     let node = Node::start().await?;

@@ -15,6 +15,7 @@ use super::pool::Pool;
 use super::pressure::{Demand, Share};
 use super::ranking::Owner;
 use super::tenants::Tenant;
+use super::trial::{Trial, Verdict};
 
 /// A connection's charges and calls, and the signals with which the node takes them back.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ pub(crate) struct Account {
     /// The number of its last call among those of all clients, or 0.
     pub(super) last_call: AtomicU64,
     has_token: Mutex<bool>,
+    trial: Mutex<Option<Trial>>,
     /// The open calls of every kind.
     pub calls: AtomicU64,
     pub watch_streams: AtomicU64,
@@ -48,6 +50,7 @@ impl Account {
             address: OnceLock::new(),
             last_call: AtomicU64::new(0),
             has_token: Mutex::new(false),
+            trial: Mutex::new(None),
             calls: AtomicU64::new(0),
             watch_streams: AtomicU64::new(0),
             reconnect: SetOnce::new(),
@@ -126,6 +129,36 @@ impl Account {
         admission
     }
 
+    /// Puts a connection that would be held on [trial](super::trial), and returns whether it may have one.
+    pub fn begin_trial(&self) -> bool {
+        let pool = &self.pool;
+        let trials = Arc::strong_count(&pool.trials) as u64 - 1;
+        let grants = |usage| pool.gate.lock().grants_trial(usage, self.owner(), trials);
+        let is_granted = pool.usage().is_some_and(grants);
+        *self.trial.lock() = is_granted.then(|| Trial::new(Arc::clone(&pool.trials)));
+        is_granted
+    }
+
+    /// Notes a lasting call, and returns whether it must stay unanswered because the connection is on trial.
+    pub fn defers_lasting_call(&self) -> bool {
+        let mut trial = self.trial.lock();
+        if let Some(trial) = &mut *trial {
+            trial.has_lasting_call = true;
+        }
+        trial.is_some()
+    }
+
+    /// Reviews the trial, and dismisses the client if that is the verdict. Returns `None` without a trial.
+    pub fn review_trial(&self) -> Option<Verdict> {
+        let is_busy = self.charged.passing() > 0;
+        let verdict = self.trial.lock().as_mut()?.review(is_busy);
+        if verdict == Verdict::Dismiss && self.reconnect.set(Limit::Connections).is_ok() {
+            let address = Owner::Address(self.address.get().copied());
+            self.pool.gate.lock().expect_retrial(address);
+        }
+        Some(verdict)
+    }
+
     pub fn has_tenant(&self) -> bool {
         self.tenant.get().is_some()
     }
@@ -139,8 +172,11 @@ impl Account {
         let max = *pool.tenants.connections_max.get().unwrap_or(&u64::MAX);
         let share = self.share(Charged::connections);
         let all = pool.charged.connections().min(max);
+        let mut trial = self.trial.lock();
         match self.admit(Stage::Identified { share, all, max }) {
-            Admission::Serve | Admission::Wait => {}
+            // A call that was deferred is never answered, so its connection cannot stay.
+            Admission::Serve | Admission::Wait => _ = trial.take_if(|it| !it.has_lasting_call),
+            Admission::Hold if trial.is_some() => {}
             Admission::Close => _ = self.abort.set(Limit::TenantShare),
             Admission::Hold => {
                 _ = self.reconnect.set(Limit::TenantShare);

@@ -1,9 +1,9 @@
 //! Decides whether a new connection is served, when it is accepted and again when its tenant is known.
 //!
 //! Evicted clients that redial would evict others without end. So when evictions are near, a connection of a
-//! large owner needs a *token*, of which one a second returns. Without one, it is held unanswered, which
-//! silences its client. Only its time of arrival tells a newcomer from a crowd of the same owner: a redial
-//! follows an eviction, and must leave the last tokens to the others.
+//! large owner needs a *token*, of which one a second returns. Without one, it gets a
+//! [trial](super::trial) or is held unanswered, which silences its client. Only its time of arrival tells a newcomer
+//! from a crowd of the same owner: a redial follows an eviction, and must leave the last tokens to the others.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,6 +43,8 @@ pub(super) struct Gate {
     spent: u64,
     /// The owner of each expected redial, and the passes that are left for it.
     redials: VecDeque<(Owner, u64)>,
+    /// The same for those of them that follow a trial.
+    retrials: VecDeque<(Owner, u64)>,
 }
 
 impl Gate {
@@ -98,6 +100,21 @@ impl Gate {
         self.redials.push_back((owner, REDIAL_PASSES));
     }
 
+    /// Expects the redial of a client whose trial is over. It gets no other, or it would never back off.
+    pub fn expect_retrial(&mut self, owner: Owner) {
+        self.expect_redial(owner);
+        self.retrials.push_back((owner, REDIAL_PASSES));
+    }
+
+    /// Whether a connection of `owner` that would be held gets a trial, beside the `trials` in progress.
+    pub fn grants_trial(&mut self, usage: Usage, owner: Owner, trials: u64) -> bool {
+        let retrial = self.retrials.iter().position(|retrial| retrial.0 == owner);
+        retrial.and_then(|at| self.retrials.remove(at)).is_none()
+            && trials < usage.negligible() / MEMORY_CONNECTION_BYTES
+            && !usage.is_exhausted()
+            && !usage.is_busy()
+    }
+
     /// Takes back the token of a connection that has closed by itself.
     pub const fn return_token(&mut self) {
         self.spent = self.spent.saturating_sub(TOKEN_PASSES);
@@ -105,10 +122,12 @@ impl Gate {
 
     pub fn count_pass(&mut self) {
         self.spent = self.spent.saturating_sub(1);
-        self.redials.retain_mut(|(_, passes)| {
-            *passes -= 1;
-            *passes > 0
-        });
+        for expected in [&mut self.redials, &mut self.retrials] {
+            expected.retain_mut(|(_, passes)| {
+                *passes -= 1;
+                *passes > 0
+            });
+        }
     }
 }
 

@@ -1,7 +1,9 @@
 //! Decides how fast connections and their calls may arrive.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::ranking::Owner;
 use super::{Charge, Memory, Purpose};
 
 /// Connections read nothing while this many calls wait for their task. A sample then misses at most 4
@@ -16,6 +18,12 @@ impl Memory {
     /// Counts the socket of a held connection until this is dropped.
     pub(crate) fn count_held(&self) -> Arc<()> {
         Arc::clone(&self.used.pool.held)
+    }
+
+    /// Notes that the node has closed a connection from `address` that it held after a trial.
+    pub(crate) fn expect_retrial(&self, address: Option<IpAddr>) {
+        let owner = Owner::Address(address);
+        self.used.pool.gate.lock().expect_retrial(owner);
     }
 
     /// Whether connections must read slowly, so that their calls need not be refused.

@@ -35,6 +35,8 @@ pub(super) struct Pool {
     pub gate: Mutex<Gate>,
     /// Each held connection has a clone.
     pub held: Arc<()>,
+    /// Each connection on trial has a clone.
+    pub trials: Arc<()>,
     /// The ranking at the last pass of the reclaimer.
     pub ranking: Mutex<Ranking>,
     /// Whether a call has been refused since that pass, or a client has added to an excess.

@@ -4,7 +4,7 @@
 //! grace period on close.
 
 use std::convert::Infallible;
-use std::future::ready;
+use std::future::{pending, ready};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,7 +18,6 @@ use hyper_util::server::conn::auto::{Builder, Connection as HttpConnection};
 use standby_diagnosis::top::Top;
 use standby_interface::tls::{log_failed_handshake, warn_of_mismatch};
 use standby_interface::{ConnectionLimits, ConnectionSlots, Limit, Slot, Stream, rate_limited};
-use tokio::io::AsyncReadExt as _;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -35,6 +34,7 @@ use super::endpoint::Established;
 use super::fallback::{FallbackRoute, SharedFallback};
 use super::half_close::HalfClose;
 use super::handshakes::Handshakes;
+use super::hold::{self, SharedSocket};
 use super::ping_acks::DelayedPingAcks;
 use super::preface::PrefaceTimeout;
 use super::{Dialed, Endpoint, EndpointTls, Handler, Peer, not_primary};
@@ -47,12 +47,9 @@ use crate::limits::{
     H2_STREAM_WINDOW_BYTES,
 };
 use crate::listing::ListingBody;
-use crate::memory::{Admission, Memory, Pressure, Stage};
+use crate::memory::{Account, Admission, Memory, Stage, TRIAL_REVIEW, Verdict};
 use crate::state::ReadView;
 
-/// For how long a connection is held. Its client's next one competes with newcomers, so it is long.
-const HOLD: Duration = Duration::from_mins(10);
-const HOLD_POLL: Duration = Duration::from_secs(1);
 const WAIT_POLL: Duration = Duration::from_millis(10);
 /// Paces the clients that redial as soon as their connection is closed. It ends at Tokio's next millisecond.
 const CLOSE_PAUSE: Duration = Duration::from_micros(100);
@@ -139,13 +136,15 @@ impl ClientServer {
             let Some(admitted) = shutdown.run_until_cancelled(self.admit(address)).await else {
                 break;
             };
-            let (shared, slot) = match admitted {
-                (Admission::Serve, shared, slot) => (shared, slot),
-                (Admission::Hold, _, slot) => {
-                    tokio::spawn(hold(self.memory.clone(), stream, slot));
+            let (admission, shared, slot) = admitted;
+            let is_on_trial = match admission {
+                Admission::Serve => false,
+                Admission::Hold if shared.account.begin_trial() => true,
+                Admission::Hold => {
+                    tokio::spawn(hold::unanswered(self.memory.clone(), stream, slot));
                     continue;
                 }
-                _ => continue,
+                Admission::Wait | Admission::Close => continue,
             };
             let connection = Connection {
                 shared,
@@ -157,7 +156,12 @@ impl ClientServer {
             };
             let generation = self.close_signals.current();
             let tracker = generation.connections.clone();
-            tracker.spawn(connection.run(stream, endpoint.tls.clone(), generation));
+            let tls = endpoint.tls.clone();
+            if is_on_trial {
+                tracker.spawn(connection.run_on_trial(stream, tls, generation));
+            } else {
+                tracker.spawn(connection.run(stream, tls, generation));
+            }
         }
         drop(endpoint);
         self.close_all().await;
@@ -215,18 +219,6 @@ impl ClientServer {
     }
 }
 
-/// Keeps a client from trying again until the shortage has ended, or it closes the connection.
-async fn hold(memory: Memory, mut stream: Box<dyn Stream>, slot: Slot) {
-    let (_held, end, mut discarded) = (memory.count_held(), Instant::now() + HOLD, [0; 256]);
-    while memory.pressure() >= Pressure::Short && Instant::now() < end {
-        let read = timeout(HOLD_POLL, stream.read(&mut discarded));
-        let read = slot.eviction().run_until_cancelled_owned(read).await;
-        if matches!(read, None | Some(Ok(Ok(0) | Err(_)))) {
-            return;
-        }
-    }
-}
-
 struct Connection<S> {
     server: ClientServer,
     shared: Arc<call::Connection>,
@@ -260,6 +252,31 @@ impl<S: Handler> Connection<S> {
             Ok(_) => Limit::TenantShare.record(self.address),
             Err(error) => log_failed_handshake(self.address, &error),
         }
+    }
+
+    /// Like [`Self::run`], but may end with only the socket, which is then held.
+    async fn run_on_trial(
+        self,
+        stream: Box<dyn Stream>,
+        tls: Option<EndpointTls>,
+        generation: Generation,
+    ) {
+        let (memory, slots) = (self.server.memory.clone(), self.server.slots.clone());
+        let account = Arc::clone(&self.shared.account);
+        let source = self.address.map(|address| address.ip());
+        let closing = generation.closing.clone();
+        let socket = SharedSocket::new(stream);
+        tokio::select! {
+            () = Box::pin(self.run(Box::new(socket.clone()), tls, generation)) => return,
+            () = must_be_held(&account) => {}
+        }
+        // A task of its own frees the memory of this one.
+        tokio::spawn(closing.run_until_cancelled_owned(async move {
+            let slot = slots.acquire(source).await;
+            if hold::after_trial(&memory, Box::new(socket), slot).await {
+                memory.expect_retrial(source);
+            }
+        }));
     }
 
     /// Returns whether the user that the certificate of `peer` names may have this connection. A name that
@@ -342,6 +359,18 @@ impl<S: Handler> Connection<S> {
     }
 }
 
+/// Reviews the trial of a connection, and resolves if it must be held.
+async fn must_be_held(account: &Account) {
+    loop {
+        tokio::time::sleep(TRIAL_REVIEW).await;
+        match account.review_trial() {
+            Some(Verdict::Hold) => return,
+            Some(Verdict::Continue | Verdict::Dismiss) => {}
+            None => pending().await,
+        }
+    }
+}
+
 /// Handles one request of `connection`. Notifies `on_reject` if the request is rejected because
 /// this node is not the primary.
 fn respond<S: Handler>(
@@ -354,7 +383,9 @@ fn respond<S: Handler>(
     let call = Call::new(connection, kind);
     let is_http1 = request.version() < Version::HTTP_2;
     let queued = connection.memory.count_queued_call();
-    let response = if call.admit() {
+    let response = if kind != CallKind::Passing && connection.account.defers_lasting_call() {
+        Either::Right(Either::Left(pending()))
+    } else if call.admit() {
         request.extensions_mut().insert(call.clone());
         Either::Left(service.clone().call(request))
     } else {
@@ -362,7 +393,7 @@ fn respond<S: Handler>(
         if !is_grpc(&request) {
             *refusal.status_mut() = http::StatusCode::TOO_MANY_REQUESTS;
         }
-        Either::Right(ready(Ok(refusal)))
+        Either::Right(Either::Right(ready(Ok(refusal))))
     };
     let started = lazy(move |_| {
         drop(queued);

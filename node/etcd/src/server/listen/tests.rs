@@ -1,22 +1,7 @@
 use http::StatusCode;
-use tokio::io::{AsyncWriteExt as _, DuplexStream};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::*;
-
-#[tokio::test(start_paused = true)]
-async fn a_held_connection_counts_until_its_time_is_up() {
-    let memory = Memory::new(Some(128 << 20));
-    memory.record_sample(100 << 20);
-    let server = ClientServer::new(CloseSignals::default(), memory.clone(), None);
-    let (stream, _client) = tokio::io::duplex(1);
-    let (slot, start) = (server.slots.acquire(None).await, Instant::now());
-    let mut held = Box::pin(hold(memory.clone(), Box::new(stream), slot));
-    assert!(futures::poll!(&mut held).is_pending());
-    assert!(memory.used_bytes() > 100 << 20);
-    held.await;
-    assert_eq!(start.elapsed().as_secs(), HOLD.as_secs());
-    assert_eq!(memory.used_bytes(), 100 << 20);
-}
 
 /// Connects to a server that has the client port's settings, and accepts every request.
 fn connect() -> DuplexStream {
