@@ -26,14 +26,16 @@ use crate::shares::ZeoShares;
 pub(crate) struct Pools {
     pub(crate) shares: ZeoShares,
     pub(crate) replies: Budget,
-    /// The part of `replies` that batches of small replies may take. Those cannot be built again, so they
-    /// must leave room for any turn, or a paused client would lose its connection to it.
+    /// The part of `replies` that batches of small replies may take. Those cannot be built again. They
+    /// leave room for any turn, so they are never evicted, and a paused client keeps its connection.
     pub(crate) batches: Pool,
     requests: Pool,
     large_requests: Pool,
     pub(crate) drafts: Pool,
     pub(crate) cursors: Pool,
     objects: Pool,
+    /// The part of `objects` that the metadata of open transactions may take. It leaves room for a huge one.
+    metadata: Pool,
 }
 
 impl Pools {
@@ -48,6 +50,7 @@ impl Pools {
             drafts: Pool::new(shares.drafts),
             cursors: bounded(shares.cursors),
             objects: bounded(shares.objects),
+            metadata: bounded(shares.objects / 4),
         }
     }
 
@@ -67,12 +70,19 @@ impl Pools {
         }
         let pool_bytes = (self.objects.units as usize).saturating_mul(UNRESERVED_BYTES);
         if !self.objects.try_grow(share, bytes.min(pool_bytes / 4 * 3)) {
-            Limit::RequestMemory.record(None);
-            return Err(transient_error(
-                "other open transactions take the server's memory",
-            ));
+            return Err(taken_by_others());
         }
         Ok(())
+    }
+
+    /// Reserves `bytes` for the metadata of a transaction, which it keeps while it waits.
+    pub(crate) fn reserve_metadata(&self, bytes: usize) -> Result<[Share; 2], Exception> {
+        let [mut part, mut whole] = <[Share; 2]>::default();
+        if self.metadata.try_grow(&mut part, bytes) && self.objects.try_grow(&mut whole, bytes) {
+            Ok([part, whole])
+        } else {
+            Err(taken_by_others())
+        }
     }
 
     /// Other memory for a request whose sender has paused, so that it blocks no other request. It leaves
@@ -108,6 +118,11 @@ impl Pools {
     }
 }
 
+fn taken_by_others() -> Exception {
+    Limit::RequestMemory.record(None);
+    transient_error("other open transactions take the server's memory")
+}
+
 /// Memory in units of [`UNRESERVED_BYTES`]. Sizes are rounded down, so the first unit is free.
 #[derive(Debug)]
 pub(crate) struct Pool {
@@ -119,6 +134,14 @@ pub(crate) struct Pool {
 /// A part of a [`Pool`], returned on drop.
 #[derive(Debug, Default)]
 pub(crate) struct Share(Option<OwnedSemaphorePermit>);
+
+impl Share {
+    /// The memory that it has taken from its pool.
+    pub(crate) fn bytes(&self) -> usize {
+        let units = self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        units * UNRESERVED_BYTES
+    }
+}
 
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes / UNRESERVED_BYTES).unwrap_or(u32::MAX)
@@ -136,8 +159,7 @@ impl Pool {
 
     /// Grows `share` to cover `bytes` if they fit, and returns whether it covers them.
     pub(crate) fn try_grow(&self, share: &mut Share, bytes: usize) -> bool {
-        let permit = share.0.as_ref();
-        let held = permit.map_or(0, |permit| units(permit.num_permits() * UNRESERVED_BYTES));
+        let held = units(share.bytes());
         if units(bytes) <= held {
             return true;
         }

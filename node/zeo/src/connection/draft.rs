@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use standby_zeo_protocol::{Oid, Tid};
+use standby_zeo_protocol::{Exception, Oid, Tid};
 use standby_zeo_store::limits::PIECE_BYTES;
 use standby_zeo_store::{Command, Metadata, Reader, StageId};
 use tokio::io::AsyncReadExt as _;
@@ -93,6 +93,7 @@ pub(super) struct Draft {
     buffers: Share,
     /// The reservation for the transaction's index of its objects.
     index: Share,
+    _metadata: [Share; 2],
 }
 
 impl Draft {
@@ -102,8 +103,9 @@ impl Draft {
         memory: Arc<Pools>,
         metadata: Metadata,
         tid: Option<Tid>,
-    ) -> Self {
-        Self {
+    ) -> Result<Self, Exception> {
+        Ok(Self {
+            _metadata: memory.reserve_metadata(metadata_bytes(&metadata))?,
             transaction: Transaction::new(metadata, tid, term.new_stage()),
             vote: Vote::default(),
             undo: Undo::default(),
@@ -120,7 +122,7 @@ impl Draft {
             memory,
             buffers: Share::default(),
             index: Share::default(),
-        }
+        })
     }
 
     /// Returns the size at which a buffer that now has `buffered` bytes is staged. That is a full piece
@@ -314,6 +316,10 @@ impl Drop for Draft {
             let _ = self.term.writer.submit(command.encode());
         }
     }
+}
+
+pub(super) fn metadata_bytes(metadata: &Metadata) -> usize {
+    metadata.user.len() + metadata.description.len() + metadata.extension.len()
 }
 
 /// Blob chunks carry no ID, so interleaved uploads cannot be told apart.

@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use standby_interface::Limit;
-use standby_zeo_protocol::{Oid, Tid, Value, extension};
+use standby_zeo_protocol::{Exception, Oid, Tid, Value, extension};
 use standby_zeo_store::{Part, Reader, Record, Scan, Scanned, StoreError, Transaction};
 
 use super::arguments::Arguments;
+use super::draft::metadata_bytes;
 use super::{Connection, NONE, Outcome, Reply};
 use crate::errors::{Failure, key_error, storage_error, value_error};
 use crate::limits::{
@@ -51,6 +52,8 @@ enum Item {
     Record(Value),
     /// A record of this size that is read again when it is sent.
     Large(Oid, Tid, usize),
+    /// The same for a transaction with metadata of this size.
+    LargeTransaction(Tid, usize),
 }
 
 /// A connection's open iterators. All kinds share one sequence of IDs.
@@ -137,21 +140,47 @@ impl Connection {
         let id = iterator_id(args)?;
         let cursor = self.iterators.transactions.remove(&id);
         let mut cursor = self.fill(cursor.ok_or_else(|| key_error(id))?).await?;
-        let Some(Item::Transaction(transaction)) = cursor.pop() else {
-            return Ok(NONE);
-        };
-        if let Some(damage) = &transaction.damage
-            && !args.value(2).is_true()
-        {
-            return Err(storage_error(damage).into());
-        }
-        cursor.kind = Kind::Transactions(Some(transaction.tid));
-        self.iterators.transactions.insert(id, cursor);
         // An export passes an extra argument, to get the stored pickle in either encoding.
-        Ok(Some(transaction_item(
-            *transaction,
-            args.value(1).is_true(),
-        )))
+        let is_raw = args.value(1).is_true();
+        let (tid, reply) = match cursor.pop() {
+            Some(Item::Transaction(transaction)) => {
+                if let Some(damage) = &transaction.damage
+                    && !args.value(2).is_true()
+                {
+                    return Err(storage_error(damage).into());
+                }
+                (
+                    transaction.tid,
+                    Some(transaction_item(*transaction, is_raw)),
+                )
+            }
+            Some(Item::LargeTransaction(tid, size)) => {
+                let item = move |transaction| transaction_item(transaction, is_raw);
+                self.send_large_transaction(args.id(), (tid, size), item);
+                (tid, None)
+            }
+            _ => return Ok(NONE),
+        };
+        cursor.kind = Kind::Transactions(Some(tid));
+        self.iterators.transactions.insert(id, cursor);
+        Ok(reply)
+    }
+
+    fn send_large_transaction(
+        &mut self,
+        id: &Value,
+        (tid, size): (Tid, usize),
+        to_reply: impl Fn(Transaction) -> Value + Send + Sync + 'static,
+    ) {
+        let reader = self.shared.reader.clone();
+        self.link.reply_with_record(id, size, move |meter| {
+            meter.add(size)?;
+            let transaction = reader.transaction(tid)?.ok_or_else(|| packed(tid))?;
+            match &transaction.damage {
+                Some(damage) => Err(storage_error(damage).into()),
+                None => Ok(to_reply(transaction)),
+            }
+        });
     }
 
     pub(super) async fn next_record(&mut self, args: Arguments<'_>) -> Outcome<Reply> {
@@ -177,8 +206,7 @@ impl Connection {
                 let reader = self.shared.reader.clone();
                 self.link.reply_with_record(args.id(), size, move |meter| {
                     meter.add_record(&reader, oid, tid)?;
-                    let packed = || storage_error(format!("{tid} was packed during the iteration"));
-                    let record = reader.record(oid, tid)?.ok_or_else(packed)?;
+                    let record = reader.record(oid, tid)?.ok_or_else(|| packed(tid))?;
                     let item = record_item(record, &reader)?;
                     Ok(if is_batch {
                         Value::List(vec![item])
@@ -186,6 +214,11 @@ impl Connection {
                         item
                     })
                 });
+                None
+            }
+            Some(Item::LargeTransaction(tid, size)) => {
+                let batch = |transaction| Value::List(vec![transaction_item(transaction, true)]);
+                self.send_large_transaction(args.id(), (tid, size), batch);
                 None
             }
             Some(Item::Record(item)) if !is_batch => Some(item),
@@ -246,14 +279,14 @@ impl Cursor {
         item
     }
 
-    /// Takes `first` and all that was read ahead, except for a large record, which can only be last.
+    /// Takes `first` and all that was read ahead, except for a large item, which can only be last.
     fn batch(&mut self, first: Item) -> Value {
         let mut batch = Vec::new();
         for item in std::iter::once(first).chain(std::mem::take(&mut self.ahead)) {
             match item {
                 Item::Transaction(transaction) => batch.push(transaction_item(*transaction, true)),
                 Item::Record(item) => batch.push(item),
-                Item::Large(..) => self.ahead.push_back(item),
+                Item::Large(..) | Item::LargeTransaction(..) => self.ahead.push_back(item),
             }
         }
         Value::List(batch)
@@ -272,9 +305,13 @@ impl Cursor {
                     continue;
                 }
                 Some(Ok(Scanned::Transaction(transaction))) => {
-                    let metadata = &transaction.metadata;
-                    bytes +=
-                        metadata.user.len() + metadata.description.len() + metadata.extension.len();
+                    let size = metadata_bytes(&transaction.metadata);
+                    bytes += size;
+                    if size > room {
+                        let large = Item::LargeTransaction(transaction.tid, size);
+                        self.ahead.push_back(large);
+                        break;
+                    }
                     Item::Transaction(Box::new(transaction))
                 }
                 Some(Ok(Scanned::Record(mut record))) => {
@@ -316,6 +353,10 @@ impl Cursor {
         self.unread.iter_mut().for_each(Scan::release_buffer);
         Ok(self)
     }
+}
+
+fn packed(tid: Tid) -> Exception {
+    storage_error(format!("{tid} was packed during the iteration"))
 }
 
 fn transaction_item(transaction: Transaction, raw_extension: bool) -> Value {

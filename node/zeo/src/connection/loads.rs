@@ -116,9 +116,15 @@ impl Connection {
         let oid = args.oid(0)?;
         let tid = args.tid(1)?;
         if tid == PENDING_SERIAL {
-            let shared = Arc::clone(&self.shared);
-            let data = self.draft()?.data(&shared, oid).await?;
-            return Ok(Some(data.ok_or_else(|| missing_object(oid))?.into()));
+            let data = self.draft()?.locate(oid).await?;
+            let data = data.ok_or_else(|| missing_object(oid))?;
+            let (reader, size) = (self.shared.reader.clone(), data.size());
+            // The stage stays until the reply is written, because no other call is handled meanwhile.
+            self.link.reply_with_record(args.id(), size, move |meter| {
+                meter.add(size)?;
+                Ok(data.read(&reader)?)
+            });
+            return Ok(None);
         }
         if let Some(Load::Found { data, start, .. }) = self.try_load(oid, tid.next())
             && start == tid

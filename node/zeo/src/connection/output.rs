@@ -137,15 +137,15 @@ struct Writing {
 struct Unsent {
     bytes: Bytes,
     memory: Option<Reservation>,
-    can_rebuild: bool,
+    /// How its memory can be taken back; `None` for a batch, which keeps no turn from its memory.
+    eviction: Option<Eviction>,
     pace: Pace,
 }
 
 impl Holder for Writing {
     fn evictable(&self, eviction: Eviction, now: Instant) -> u64 {
         let unsent = self.unsent.lock();
-        let applies = unsent.can_rebuild == (eviction == Eviction::Release)
-            && unsent.pace.allows(eviction, now);
+        let applies = unsent.eviction == Some(eviction) && unsent.pace.allows(eviction, now);
         match &unsent.memory {
             Some(memory) if applies => memory.bytes(),
             _ => 0,
@@ -155,10 +155,10 @@ impl Holder for Writing {
     fn evict(&self, eviction: Eviction) {
         let mut unsent = self.unsent.lock();
         // The connection may have moved on to another part.
-        if unsent.can_rebuild != (eviction == Eviction::Release) || unsent.memory.is_none() {
+        if unsent.eviction != Some(eviction) || unsent.memory.is_none() {
             return;
         }
-        if unsent.can_rebuild {
+        if eviction == Eviction::Release {
             // A few bytes are kept, because writing them shows when the client reads again.
             let kept = unsent.bytes.len().min(UNRESERVED_BYTES);
             unsent.bytes = Bytes::copy_from_slice(&unsent.bytes[..kept]);
@@ -261,12 +261,21 @@ impl Output {
         })
     }
 
+    /// Waits for the memory of a reply of `bytes` that cannot be built again. The output must be empty, and the
+    /// reply must follow without another wait.
+    pub(super) async fn reserve(&mut self, bytes: usize) -> Outcome {
+        if !self.memory.try_grow_to(2 * bytes as u64, Priority::Low) {
+            (_, self.memory) = self.turn(2 * bytes).await?;
+        }
+        Ok(())
+    }
+
     pub(super) async fn flush(&mut self, sink: &mut Sink<'_>, encoding: Encoding) -> Outcome {
-        let _batch = std::mem::take(&mut self.batch);
+        let batch = std::mem::take(&mut self.batch);
         while let Some(part) = self.parts.pop_front() {
             let (build, expected_bytes): (Build, _) = match part {
                 Part::Encoded(bytes) => {
-                    self.write_encoded(sink, bytes).await?;
+                    self.write_encoded(sink, bytes, &batch).await?;
                     continue;
                 }
                 Part::Built(build, bytes) => (build, bytes),
@@ -286,7 +295,7 @@ impl Output {
         }
         if self.buffer.capacity() > UNRESERVED_BYTES {
             let bytes = std::mem::take(&mut self.buffer).freeze();
-            return self.write_encoded(sink, bytes).await;
+            return self.write_encoded(sink, bytes, &batch).await;
         }
         self.memory.resize(0);
         if !self.buffer.is_empty() {
@@ -302,9 +311,11 @@ impl Output {
         Ok(())
     }
 
-    async fn write_encoded(&mut self, sink: &mut Sink<'_>, bytes: Bytes) -> Outcome {
+    async fn write_encoded(&mut self, sink: &mut Sink<'_>, bytes: Bytes, batch: &Share) -> Outcome {
         let memory = std::mem::replace(&mut self.memory, self.client.budget().reservation());
-        self.writing.write(sink, bytes, memory, false).await?;
+        let is_batch = batch.bytes() > 0 && bytes.len() <= batch.bytes() + MESSAGE_OVERHEAD_BYTES;
+        let eviction = (!is_batch).then_some(Eviction::Abort);
+        self.writing.write(sink, bytes, memory, eviction).await?;
         Ok(())
     }
 
@@ -329,7 +340,9 @@ impl Output {
                 0 => reply.bytes,
                 _ => copy_window(reply.bytes, sent, window),
             };
-            let written = self.writing.write(sink, bytes, reply.memory, true).await?;
+            let eviction = Some(Eviction::Release);
+            let written = self.writing.write(sink, bytes, reply.memory, eviction);
+            let written = written.await?;
             sent += written;
             if sent == size {
                 return Ok(());
@@ -401,7 +414,7 @@ impl Writing {
         sink: &mut Sink<'_>,
         bytes: Bytes,
         mut memory: Reservation,
-        can_rebuild: bool,
+        eviction: Option<Eviction>,
     ) -> Outcome<usize> {
         memory.resize(bytes.len() as u64);
         let mut pace = Pace::default();
@@ -409,7 +422,7 @@ impl Writing {
         *self.unsent.lock() = Unsent {
             bytes,
             memory: Some(memory),
-            can_rebuild,
+            eviction,
             pace,
         };
         let mut written = 0;

@@ -15,7 +15,7 @@ use super::{Connection, Outcome, Reply};
 use crate::commit::{Conflict, Current, Refusal, Step};
 use crate::diagnosis;
 use crate::errors::{Failure, refusal_error, serials, transaction_error};
-use crate::limits::{BATCH_ITEMS, CONFLICT_OVERHEAD_BYTES};
+use crate::limits::{BATCH_ITEMS, CONFLICT_OVERHEAD_BYTES, UNRESERVED_BYTES};
 use crate::shares::ZeoShares;
 use crate::term::Participant;
 
@@ -154,6 +154,7 @@ impl Connection {
             return Ok(Vec::new());
         }
         self.merge_under_lock(&conflicts).await?;
+        self.reserve_requests(&conflicts).await?;
         let shared = Arc::clone(&self.shared);
         let draft = self.draft()?;
         let mut requests = MergeRequests::new(&shared.memory.shares);
@@ -171,6 +172,23 @@ impl Connection {
             draft.conflicts += 1;
         }
         Ok(requests.values)
+    }
+
+    /// Waits for the memory of the requests to merge `conflicts`. Without that, each client in turn could leave
+    /// such a reply unread.
+    async fn reserve_requests(&mut self, conflicts: &[Conflict]) -> Outcome {
+        let bytes_max = MergeRequests::new(&self.shared.memory.shares).bytes_left;
+        let transaction = &self.draft()?.transaction;
+        let is_open =
+            |conflict: &&Conflict| transaction.serial(conflict.oid) == Some(conflict.read);
+        let open = conflicts.iter().filter(is_open);
+        let sizes = open.map(|conflict| transaction.record_bytes(conflict.oid));
+        let bytes = sizes.sum::<usize>().min(bytes_max);
+        if bytes > UNRESERVED_BYTES {
+            self.flush().await?;
+            self.link.output.reserve(bytes).await?;
+        }
+        Ok(())
     }
 
     /// Counts a conflict, and names the object's class in the error.

@@ -71,7 +71,8 @@ impl Connection {
         self.open = Some(Open {
             id: id.clone(),
             phase: Phase::Collecting,
-            draft: given.map(|(metadata, tid)| Draft::new(term, self.id, memory, metadata, tid)),
+            draft: given
+                .and_then(|(metadata, tid)| Draft::new(term, self.id, memory, metadata, tid)),
         });
         self.shared.metrics.transactions.inc();
         Ok(NONE)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use standby_interface::limits::{ABORT_AFTER, RELEASE_AFTER};
 use standby_zeo::ServerOptions;
 use standby_zeo_protocol::{Oid, Tid};
 use standby_zeo_transfer::Client;
@@ -81,6 +82,23 @@ async fn paused_batches_leave_room_for_a_large_reply() {
         let reply = other.reply(request).await.unwrap();
         assert!(Revision::from_reply(&reply).unwrap().unwrap().data == small);
     }
+}
+
+#[tokio::test]
+async fn a_long_pause_costs_no_batch_while_large_replies_wait_for_each_other() {
+    let node = Node::start();
+    let mut client = node.client().await;
+    let large = store_large(&mut client).await;
+    let small = vec![7; 240_000];
+    client.commit(&[(Oid(2), Tid::ZERO, &small)]).await.unwrap();
+    let request = client.request("loadBefore", (Oid(2), Tid::MAX));
+    client.flush().await.unwrap();
+    tokio::time::sleep(ABORT_AFTER + RELEASE_AFTER).await;
+    // The second lacks memory until the first has fallen behind.
+    let _stalled = [stall(&node).await, stall(&node).await];
+    assert!(data(&mut node.client().await, X).await.unwrap() == large);
+    let reply = client.reply(request).await.unwrap();
+    assert!(Revision::from_reply(&reply).unwrap().unwrap().data == small);
 }
 
 #[tokio::test]
