@@ -20,6 +20,11 @@ impl Memory {
         Arc::clone(&self.used.pool.held)
     }
 
+    /// The number of held connections.
+    pub(crate) fn held_count(&self) -> usize {
+        Arc::strong_count(&self.used.pool.held) - 1
+    }
+
     /// Notes that the node has closed a connection from `address` that it held after a trial.
     pub(crate) fn expect_retrial(&self, address: Option<IpAddr>) {
         let owner = Owner::Address(address);

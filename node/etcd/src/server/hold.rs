@@ -15,23 +15,35 @@ use crate::memory::{Memory, Pressure};
 
 /// For how long a connection is held. Its client's next one competes with newcomers, so it is long.
 const HOLD: Duration = Duration::from_mins(10);
+/// After a trial, a client has no timeout of its own, so it is held this long for each other held one. Their
+/// redials then take half of the tokens that return, and a few clients too many take turns.
+const HOLD_PER_CLIENT: Duration = Duration::from_secs(2);
+/// gRPC's timeout for a connection, after which an unanswered client would dial again.
+const HOLD_MIN: Duration = Duration::from_secs(20);
 const HOLD_POLL: Duration = Duration::from_secs(1);
 /// What a client may still send after its trial. That is enough to acknowledge the settings in a TLS record.
 const AFTER_TRIAL_BYTES: usize = 40;
 
 /// Holds a connection that has had no answer, until the shortage has ended or its client closes it.
 pub(super) async fn unanswered(memory: Memory, stream: Box<dyn Stream>, slot: Slot) {
-    hold(&memory, stream, slot, usize::MAX).await;
+    hold(&memory, stream, slot, (HOLD, usize::MAX)).await;
 }
 
 /// Holds a connection after its trial. Its client takes it for a working one, so a further call closes it, and
 /// fails at once. Returns whether the node closed it during the shortage.
 pub(super) async fn after_trial(memory: &Memory, stream: Box<dyn Stream>, slot: Slot) -> bool {
-    hold(memory, stream, slot, AFTER_TRIAL_BYTES).await
+    let others = u32::try_from(memory.held_count()).unwrap_or(u32::MAX);
+    let time = (HOLD_PER_CLIENT * others).clamp(HOLD_MIN, HOLD);
+    hold(memory, stream, slot, (time, AFTER_TRIAL_BYTES)).await
 }
 
-async fn hold(memory: &Memory, mut stream: Box<dyn Stream>, slot: Slot, bytes_max: usize) -> bool {
-    let (_held, end, mut discarded) = (memory.count_held(), Instant::now() + HOLD, [0; 256]);
+async fn hold(
+    memory: &Memory,
+    mut stream: Box<dyn Stream>,
+    slot: Slot,
+    (time, bytes_max): (Duration, usize),
+) -> bool {
+    let (_held, end, mut discarded) = (memory.count_held(), Instant::now() + time, [0; 256]);
     let mut received = 0_usize;
     while memory.pressure() >= Pressure::Short {
         if received > bytes_max || Instant::now() >= end {

@@ -33,8 +33,20 @@ async fn a_call_after_the_trial_closes_the_connection() {
     let (stream, mut client) = tokio::io::duplex(256);
     let mut held = Box::pin(after_trial(&memory, Box::new(stream), slot));
     client.write_all(&[0; AFTER_TRIAL_BYTES]).await.unwrap();
-    assert!(timeout(HOLD / 2, &mut held).await.is_err());
+    assert!(timeout(HOLD_MIN / 2, &mut held).await.is_err());
     client.write_all(&[0]).await.unwrap();
     assert_eq!(timeout(HOLD_POLL / 2, held).await, Ok(true));
     assert_eq!(client.read(&mut [0]).await.unwrap(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hold_after_a_trial_grows_with_the_crowd() {
+    for (others, seconds) in [(0, 20), (50, 100), (2_000, 600)] {
+        let (memory, slot) = short_of_memory().await;
+        let _others = vec![memory.count_held(); others];
+        let (stream, _client) = tokio::io::duplex(1);
+        let start = Instant::now();
+        assert!(after_trial(&memory, Box::new(stream), slot).await);
+        assert_eq!(start.elapsed().as_secs(), seconds);
+    }
 }
