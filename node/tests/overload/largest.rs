@@ -1,6 +1,6 @@
 //! Takes each call and background job to the largest input that the documented limits allow, on a primary
 //! and a standby in cgroups. Each must succeed or be refused by name, and both nodes must start again.
-//! The rows of [`waiting`] make many such calls wait at once.
+//! The rows of [`waiting`] and [`zeo_waiting`] make many such calls wait at once.
 //!
 //! `OVERLOAD_ROW` selects the rows whose names contain it.
 
@@ -8,6 +8,7 @@ mod etcd;
 mod grpc;
 mod waiting;
 mod zeo;
+mod zeo_waiting;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -25,6 +26,8 @@ const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 /// An unoptimized node is slow to apply the largest transaction, and to start after it.
 const POLLING: Polling = Polling::new(Duration::from_mins(5), 20);
+/// How long a client may take beside calls that wait.
+const BYSTANDER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// One dimension of the input.
 struct Row {
@@ -85,6 +88,14 @@ impl Nodes {
         };
         POLLING.find("the control port", has_started).await?;
         self.cluster.attach(at).await
+    }
+
+    /// Resumes a paused node, and waits until the primary serves again.
+    async fn resume(&mut self, at: usize) -> Result<()> {
+        self.cluster.resume(at)?;
+        // A long pause ends its control session.
+        self.cluster.attach(at).await?;
+        self.cluster.wait_serving(PRIMARY).await
     }
 
     /// Waits until both nodes have applied every commit, and returns their peaks in MiB.
@@ -163,6 +174,7 @@ async fn run(limit_mib: usize, wanted: impl Fn(&Row) -> bool) -> Result<()> {
         (Interface::Etcd, etcd::ROWS),
         (Interface::Etcd, waiting::ROWS),
         (Interface::Zeo, zeo::ROWS),
+        (Interface::Zeo, zeo_waiting::ROWS),
     ] {
         for row in rows.iter().filter(|row| wanted(row)) {
             let name = format!("{interface:?}, {}", row.name);

@@ -35,7 +35,11 @@ pub struct Client(Grpc<Channel>);
 
 impl Client {
     pub async fn connect(nodes: &Nodes) -> Result<Self> {
-        let endpoint = Channel::from_shared(format!("http://{}", nodes.address()))?;
+        Self::connect_to(&nodes.address()).await
+    }
+
+    pub async fn connect_to(address: &str) -> Result<Self> {
+        let endpoint = Channel::from_shared(format!("http://{address}"))?;
         let channel = endpoint.timeout(TIMEOUT).connect().await?;
         Ok(Self(
             Grpc::new(channel).max_decoding_message_size(usize::MAX),

@@ -107,7 +107,7 @@ pub const ROWS: &[Row] = &[
 /// An unoptimized node takes minutes to look up a million objects.
 const CALL_TIMEOUT: Duration = Duration::from_mins(20);
 const CLASS: &[u8] = b"capp\nPage\n.";
-const SMALL: &[u8] = b"capp\nPage\n.N.";
+pub const SMALL: &[u8] = b"capp\nPage\n.N.";
 
 /// The methods that the server dispatches, from its source.
 pub fn methods() -> impl Iterator<Item = &'static str> {
@@ -117,7 +117,7 @@ pub fn methods() -> impl Iterator<Item = &'static str> {
     names.collect::<std::collections::BTreeSet<_>>().into_iter()
 }
 
-async fn connect(nodes: &Nodes) -> Result<Client> {
+pub async fn connect(nodes: &Nodes) -> Result<Client> {
     let options = ClientOptions {
         timeout: CALL_TIMEOUT,
         ..ClientOptions::default()
@@ -134,13 +134,13 @@ fn allow<T>(result: Result<T, ClientError>, reason: &str) -> Result<()> {
 }
 
 /// A record whose state is a string of `bytes`.
-fn record(bytes: usize, fill: u8) -> Vec<u8> {
+pub fn record(bytes: usize, fill: u8) -> Vec<u8> {
     let length = (bytes as u64).to_le_bytes();
     [CLASS, b"\x8e", &length, &vec![fill; bytes], b"."].concat()
 }
 
 /// Votes as a stock client does, which merges each conflict by keeping its own record, and finishes.
-async fn commit(client: &mut Client, id: TransactionId) -> Result<Tid> {
+pub async fn commit(client: &mut Client, id: TransactionId) -> Result<Tid> {
     for _ in 0..VOTES_MAX {
         let reply = client.call("vote", (id,)).await?;
         let mut has_merged = false;
