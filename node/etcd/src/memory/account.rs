@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use standby_interface::Limit;
@@ -129,14 +130,21 @@ impl Account {
         admission
     }
 
-    /// Puts a connection that would be held on [trial](super::trial), and returns whether it may have one.
-    pub fn begin_trial(&self) -> bool {
+    /// Decides on a [trial](super::trial) for a connection that would be held, and has `waited` for one. If it is
+    /// served, the trial has begun.
+    pub fn admit_on_trial(&self, waited: Duration) -> Admission {
         let pool = &self.pool;
-        let trials = Arc::strong_count(&pool.trials) as u64 - 1;
-        let grants = |usage| pool.gate.lock().grants_trial(usage, self.owner(), trials);
-        let is_granted = pool.usage().is_some_and(grants);
-        *self.trial.lock() = is_granted.then(|| Trial::new(Arc::clone(&pool.trials)));
-        is_granted
+        let is_retrial = waited.is_zero() && pool.gate.lock().take_retrial(self.owner());
+        let usage = pool.usage().filter(|_| !is_retrial);
+        let admission = usage.map_or(Admission::Hold, |usage| pool.trials.admit(usage, waited));
+        if admission == Admission::Serve {
+            *self.trial.lock() = Some(Trial::new(&pool.trials));
+        }
+        admission
+    }
+
+    pub fn is_on_trial(&self) -> bool {
+        self.trial.lock().is_some()
     }
 
     /// Notes a lasting call, and returns whether it must stay unanswered because the connection is on trial.

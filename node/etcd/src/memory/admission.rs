@@ -106,13 +106,10 @@ impl Gate {
         self.retrials.push_back((owner, REDIAL_PASSES));
     }
 
-    /// Whether a connection of `owner` that would be held gets a trial, beside the `trials` in progress.
-    pub fn grants_trial(&mut self, usage: Usage, owner: Owner, trials: u64) -> bool {
+    /// Whether a connection of `owner` counts as such a redial.
+    pub fn take_retrial(&mut self, owner: Owner) -> bool {
         let retrial = self.retrials.iter().position(|retrial| retrial.0 == owner);
-        retrial.and_then(|at| self.retrials.remove(at)).is_none()
-            && trials < usage.negligible() / MEMORY_CONNECTION_BYTES
-            && !usage.is_exhausted()
-            && !usage.is_busy()
+        retrial.and_then(|at| self.retrials.remove(at)).is_some()
     }
 
     /// Takes back the token of a connection that has closed by itself.

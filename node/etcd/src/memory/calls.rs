@@ -25,7 +25,7 @@ impl Memory {
         Arc::strong_count(&self.used.pool.held) - 1
     }
 
-    /// Notes that the node has closed a connection from `address` that it held after a trial.
+    /// Notes that the node has closed a held connection from `address`, because it made a call after its trial.
     pub(crate) fn expect_retrial(&self, address: Option<IpAddr>) {
         let owner = Owner::Address(address);
         self.used.pool.gate.lock().expect_retrial(owner);

@@ -16,6 +16,7 @@ use super::pressure::{Pressure, Usage};
 use super::ranking::Ranking;
 use super::shares::EtcdShares;
 use super::tenants::Tenants;
+use super::trial::Places;
 
 /// The kernel's memory for a socket without data. It counts toward a cgroup, but no sample shows it.
 const MEMORY_SOCKET_BYTES: u64 = 4 << 10;
@@ -35,8 +36,7 @@ pub(super) struct Pool {
     pub gate: Mutex<Gate>,
     /// Each held connection has a clone.
     pub held: Arc<()>,
-    /// Each connection on trial has a clone.
-    pub trials: Arc<()>,
+    pub trials: Places,
     /// The ranking at the last pass of the reclaimer.
     pub ranking: Mutex<Ranking>,
     /// Whether a call has been refused since that pass, or a client has added to an excess.

@@ -7,12 +7,43 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::admission::Admission;
+use super::charged::MEMORY_CONNECTION_BYTES;
+use super::pressure::Usage;
+
 /// The interval at which a trial is [reviewed](Trial::review).
 pub(crate) const TRIAL_REVIEW: Duration = Duration::from_millis(25);
 /// A trial lasts for this many reviews, which covers a handshake, a login and a few calls.
 const TRIAL_REVIEWS_MAX: u32 = 120;
 /// A client is held after this many reviews without another call. Its first request has arrived by then.
 const QUIET_REVIEWS: u32 = 3;
+/// A trial is young for this many reviews, within which that of a client with a stream ends.
+const YOUNG_REVIEWS: u32 = 8;
+/// How long a connection waits for its trial. No other is accepted meanwhile.
+const TRIAL_WAIT: Duration = Duration::from_secs(2);
+
+/// Counts the trials in progress, each of which has a clone.
+#[derive(Debug, Default)]
+pub(super) struct Places {
+    all: Arc<()>,
+    young: Arc<()>,
+}
+
+impl Places {
+    /// Whether a connection that has `waited` gets a trial. It waits only for what ends soon, because idle clients
+    /// keep their places for seconds.
+    pub fn admit(&self, usage: Usage, waited: Duration) -> Admission {
+        let [all, young] = [&self.all, &self.young].map(|it| Arc::strong_count(it) as u64 - 1);
+        let is_full = all >= usage.negligible() / MEMORY_CONNECTION_BYTES;
+        if usage.is_busy() || waited >= TRIAL_WAIT || (is_full && young < all / 2) {
+            Admission::Hold
+        } else if is_full || usage.is_exhausted() {
+            Admission::Wait
+        } else {
+            Admission::Serve
+        }
+    }
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -25,17 +56,18 @@ pub(crate) enum Verdict {
 
 #[derive(Debug)]
 pub(super) struct Trial {
-    /// Counts the trials in progress.
     _place: Arc<()>,
+    young_place: Option<Arc<()>>,
     pub has_lasting_call: bool,
     reviews: u32,
     quiet_reviews: u32,
 }
 
 impl Trial {
-    pub const fn new(place: Arc<()>) -> Self {
+    pub fn new(places: &Places) -> Self {
         Self {
-            _place: place,
+            _place: Arc::clone(&places.all),
+            young_place: Some(Arc::clone(&places.young)),
             has_lasting_call: false,
             reviews: 0,
             quiet_reviews: 0,
@@ -43,8 +75,9 @@ impl Trial {
     }
 
     /// A connection that `is_busy` has a call in progress, whose outcome its client must learn.
-    pub const fn review(&mut self, is_busy: bool) -> Verdict {
+    pub fn review(&mut self, is_busy: bool) -> Verdict {
         self.reviews += 1;
+        self.young_place.take_if(|_| self.reviews >= YOUNG_REVIEWS);
         let only_waits = self.has_lasting_call && !is_busy;
         self.quiet_reviews = if only_waits {
             self.quiet_reviews + 1

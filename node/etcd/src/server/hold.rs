@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout};
 
 use crate::memory::{Memory, Pressure};
 
-/// For how long a connection is held. Its client's next one competes with newcomers, so it is long.
+/// For how long an unanswered connection is held. Its client's next one competes with newcomers, so it is long.
 const HOLD: Duration = Duration::from_mins(10);
 /// After a trial, a client has no timeout of its own, so it is held this long for each other held one. Their
-/// redials then take half of the tokens that return, and a few clients too many take turns.
+/// redials then take half of the tokens that return, and the clients take turns.
 const HOLD_PER_CLIENT: Duration = Duration::from_secs(2);
 /// gRPC's timeout for a connection, after which an unanswered client would dial again.
 const HOLD_MIN: Duration = Duration::from_secs(20);
@@ -30,10 +30,10 @@ pub(super) async fn unanswered(memory: Memory, stream: Box<dyn Stream>, slot: Sl
 }
 
 /// Holds a connection after its trial. Its client takes it for a working one, so a further call closes it, and
-/// fails at once. Returns whether the node closed it during the shortage.
+/// fails at once. Returns whether that happened.
 pub(super) async fn after_trial(memory: &Memory, stream: Box<dyn Stream>, slot: Slot) -> bool {
     let others = u32::try_from(memory.held_count()).unwrap_or(u32::MAX);
-    let time = (HOLD_PER_CLIENT * others).clamp(HOLD_MIN, HOLD);
+    let time = (HOLD_PER_CLIENT * others).max(HOLD_MIN);
     hold(memory, stream, slot, (time, AFTER_TRIAL_BYTES)).await
 }
 
@@ -45,8 +45,8 @@ async fn hold(
 ) -> bool {
     let (_held, end, mut discarded) = (memory.count_held(), Instant::now() + time, [0; 256]);
     let mut received = 0_usize;
-    while memory.pressure() >= Pressure::Short {
-        if received > bytes_max || Instant::now() >= end {
+    while memory.pressure() >= Pressure::Short && Instant::now() < end {
+        if received > bytes_max {
             return true;
         }
         let read = timeout(HOLD_POLL, stream.read(&mut discarded));

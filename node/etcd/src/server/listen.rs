@@ -136,15 +136,13 @@ impl ClientServer {
             let Some(admitted) = shutdown.run_until_cancelled(self.admit(address)).await else {
                 break;
             };
-            let (admission, shared, slot) = admitted;
-            let is_on_trial = match admission {
-                Admission::Serve => false,
-                Admission::Hold if shared.account.begin_trial() => true,
-                Admission::Hold => {
+            let (shared, slot) = match admitted {
+                (Admission::Serve, shared, slot) => (shared, slot),
+                (Admission::Hold, _, slot) => {
                     tokio::spawn(hold::unanswered(self.memory.clone(), stream, slot));
                     continue;
                 }
-                Admission::Wait | Admission::Close => continue,
+                _ => continue,
             };
             let connection = Connection {
                 shared,
@@ -157,7 +155,7 @@ impl ClientServer {
             let generation = self.close_signals.current();
             let tracker = generation.connections.clone();
             let tls = endpoint.tls.clone();
-            if is_on_trial {
+            if connection.shared.account.is_on_trial() {
                 tracker.spawn(connection.run_on_trial(stream, tls, generation));
             } else {
                 tracker.spawn(connection.run(stream, tls, generation));
@@ -194,10 +192,18 @@ impl ClientServer {
         if admission != Admission::Serve {
             Limit::Connections.record(address);
         }
+        let lacks_token = admission == Admission::Hold;
+        if lacks_token {
+            admission = connection.account.admit_on_trial(Duration::ZERO);
+        }
         let start = Instant::now();
         while admission == Admission::Wait {
             tokio::time::sleep(WAIT_POLL).await;
-            admission = connection.account.admit(Stage::Accepted(start.elapsed()));
+            admission = if lacks_token {
+                connection.account.admit_on_trial(start.elapsed())
+            } else {
+                connection.account.admit(Stage::Accepted(start.elapsed()))
+            };
         }
         if admission == Admission::Close {
             tokio::time::sleep(CLOSE_PAUSE).await;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::memory::{Account, Admission, MEMORY_CALL_BYTES, Memory, Purpose, Stage};
+use crate::memory::{Account, MEMORY_CALL_BYTES, Memory, Purpose, Stage};
 
 /// A node whose one address has used up its tokens.
 fn crowded() -> Memory {
@@ -26,7 +26,8 @@ fn arrive(memory: &Memory) -> Result<Arc<Account>, Arc<Account>> {
 }
 
 fn try_out(memory: &Memory) -> Option<Arc<Account>> {
-    arrive(memory).err().filter(|account| account.begin_trial())
+    let account = arrive(memory).err()?;
+    (account.admit_on_trial(Duration::ZERO) == Admission::Serve).then_some(account)
 }
 
 /// The first verdict that changes anything, and the time until it.
@@ -74,6 +75,19 @@ fn trials_take_a_negligible_part_of_the_memory() {
     assert_eq!(trials.len(), 96);
     trials.pop();
     assert!(try_out(&memory).is_some());
+}
+
+#[test]
+fn a_connection_waits_for_a_place_only_while_the_trials_are_young() {
+    let memory = crowded();
+    let trials: Vec<_> = (0..1_000).map_while(|_| try_out(&memory)).collect();
+    let next = memory.open_account();
+    assert_eq!(next.admit_on_trial(Duration::ZERO), Admission::Wait);
+    assert_eq!(next.admit_on_trial(TRIAL_WAIT), Admission::Hold);
+    for account in &trials {
+        (0..YOUNG_REVIEWS).for_each(|_| _ = account.review_trial());
+    }
+    assert_eq!(next.admit_on_trial(Duration::ZERO), Admission::Hold);
 }
 
 #[test]

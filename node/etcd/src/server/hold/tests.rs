@@ -41,12 +41,12 @@ async fn a_call_after_the_trial_closes_the_connection() {
 
 #[tokio::test(start_paused = true)]
 async fn the_hold_after_a_trial_grows_with_the_crowd() {
-    for (others, seconds) in [(0, 20), (50, 100), (2_000, 600)] {
+    for (others, seconds) in [(0, 20), (50, 100), (2_000, 4_000)] {
         let (memory, slot) = short_of_memory().await;
         let _others = vec![memory.count_held(); others];
         let (stream, _client) = tokio::io::duplex(1);
         let start = Instant::now();
-        assert!(after_trial(&memory, Box::new(stream), slot).await);
+        assert!(!after_trial(&memory, Box::new(stream), slot).await);
         assert_eq!(start.elapsed().as_secs(), seconds);
     }
 }
