@@ -21,6 +21,7 @@ mod reclaimer;
 mod responses;
 mod shares;
 mod tenants;
+mod trial;
 mod victims;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -47,6 +48,7 @@ use pool::Pool;
 pub(crate) use pressure::{CALLS_PER_CONNECTION_MIN, Pressure};
 pub(crate) use reclaimer::Reclaimable;
 use shares::EtcdShares;
+pub(crate) use trial::{TRIAL_REVIEW, Verdict};
 
 /// The process's memory limit and its use. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +70,7 @@ struct Used {
     /// Whether the current revision is the compacted one.
     is_fully_compacted: AtomicBool,
     inline_reads: OnceLock<Semaphore>,
+    returned_values: OnceLock<Arc<Semaphore>>,
 }
 
 fn load(amount: &AtomicU64) -> u64 {

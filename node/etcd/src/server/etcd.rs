@@ -56,7 +56,7 @@ pub struct ServerOptions {
     pub bypasses: Bypasses,
     /// Whether clients may connect at all.
     pub lockdown: Lockdown,
-    /// The limit on the concurrent calls of each HTTP/2 connection, and of the JSON gateway.
+    /// The limit on the concurrent calls of each HTTP/2 connection.
     pub max_concurrent_streams: Option<u32>,
     /// Whether the JSON gateway is off.
     pub without_gateway: bool,
@@ -123,7 +123,7 @@ impl EtcdServer {
         memory.budget().register_metrics(&options.registry)?;
         let limits = MessageLimits::new(node.limits(), memory.clone());
         let guard = Arc::clone(node.guard());
-        let gateway = || Gateway::new(guard, limits.clone(), options.max_concurrent_streams);
+        let gateway = || Gateway::new(guard, limits.clone());
         let conversions = Arc::new(Conversions {
             gateway: (!options.without_gateway).then(gateway),
             limits: limits.clone(),
@@ -224,6 +224,7 @@ impl EtcdServer {
                 .max_decoding_message_size(limits.message_bytes()),
             election: ElectionServer::new(QueueService::new(node.clone(), self.hub.clone()))
                 .max_decoding_message_size(limits.message_bytes()),
+            observe: QueueService::new(node.clone(), self.hub.clone()),
             diagnosis: self.diagnosis.clone(),
             node: node.clone(),
             limits: limits.clone(),
