@@ -70,7 +70,7 @@ impl Sim {
         ))
     }
 
-    /// A node that serves whoever reaches it, although the operator could have told it not to.
+    /// A node that serves any client, although the operator could have locked it down.
     pub fn open_node(&self) -> Option<&String> {
         let is_open = |name: &String, pod: &Pod| {
             let group = name.rsplit_once('-').expect("a serial").0;

@@ -85,7 +85,7 @@ pub struct Process {
     pub scrub_requests: Vec<String>,
     /// The declared users that the operator last pushed.
     pub users: Option<UserList>,
-    /// The operator has told it to refuse all clients.
+    /// The operator has locked it down, so it refuses all clients.
     pub refuses_clients: bool,
     pub feed_config: FeedConfig,
     pub feed: FeedReport,
