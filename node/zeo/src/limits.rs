@@ -73,6 +73,8 @@ pub const ITERATOR_READ_AHEAD_BYTES: usize = 64 * KIB;
 pub const BACKGROUND_CALLS_MAX: usize = 16;
 /// The most revisions of an object that are listed without a turn.
 pub const SHORT_HISTORY_MAX: usize = 32;
+/// One reply at a time may be built without a turn for each this much of the memory limit. Each takes a thread.
+pub const MEMORY_PER_BUILD_BYTES: u64 = 8 << 20;
 /// Undo log searches and blob checks that run at once.
 pub const SCANS_MAX: usize = 8;
 /// The approximate size of a history or undo log reply.

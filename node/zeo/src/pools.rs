@@ -17,7 +17,8 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::errors::{transaction_error, transient_error};
 use crate::limits::{
-    CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, SUSPENSION_MAX, UNRESERVED_BYTES,
+    CONTENDED_PAUSE, LARGE_MESSAGE_BYTES, LISTING_BYTES_MAX, MEMORY_PER_BUILD_BYTES,
+    SUSPENSION_MAX, UNRESERVED_BYTES,
 };
 use crate::shares::ZeoShares;
 
@@ -29,6 +30,8 @@ pub(crate) struct Pools {
     /// The part of `replies` that batches of small replies may take. Those cannot be built again. They
     /// leave room for any turn, so they are never evicted, and a paused client keeps its connection.
     pub(crate) batches: Pool,
+    /// The permits for building a reply without a turn.
+    pub(crate) builds: Arc<Semaphore>,
     requests: Pool,
     large_requests: Pool,
     pub(crate) drafts: Pool,
@@ -41,8 +44,10 @@ pub(crate) struct Pools {
 impl Pools {
     pub(crate) fn new(shares: ZeoShares) -> Self {
         let bounded = |bytes| Pool::new(if shares.is_limited { bytes } else { u64::MAX });
+        let builds = u16::try_from(shares.limit / MEMORY_PER_BUILD_BYTES).unwrap_or(u16::MAX);
         Self {
             shares,
+            builds: Arc::new(Semaphore::new(builds.max(1).into())),
             replies: Budget::new(move || shares.replies),
             batches: Pool::new(shares.replies / 5),
             requests: Pool::new(shares.requests),

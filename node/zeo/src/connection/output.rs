@@ -255,10 +255,7 @@ impl Output {
     /// Waits for a turn. The output must be empty, because its memory cannot be evicted meanwhile.
     pub(super) async fn turn(&self, bytes: usize) -> Outcome<(Turn, Reservation)> {
         let granted = timeout(TURN_TIMEOUT, self.client.turn(bytes as u64)).await;
-        granted.map_err(|_| {
-            Limit::ResponseMemory.record(None);
-            Failure::Closed("the node had no memory for a reply".to_owned())
-        })
+        granted.map_err(|_| no_memory())
     }
 
     /// Waits for the memory of a reply of `bytes` that cannot be built again. The output must be empty, and the
@@ -381,8 +378,13 @@ impl Output {
                 let (turn, memory) = self.turn(bytes).await?;
                 turn.spawn_blocking(move || run(memory))
             } else {
+                let permit = timeout(TURN_TIMEOUT, Arc::clone(&self.pools.builds).acquire_owned());
+                let permit = permit.await.map_err(|_| no_memory())?;
                 let memory = self.client.budget().reservation();
-                tokio::task::spawn_blocking(move || run(memory))
+                tokio::task::spawn_blocking(move || {
+                    let _permit = permit;
+                    run(memory)
+                })
             };
             needed_bytes = match attempt.await {
                 Ok(Ok(reply)) => return Ok(reply),
@@ -393,6 +395,11 @@ impl Output {
             };
         }
     }
+}
+
+fn no_memory() -> Failure {
+    Limit::ResponseMemory.record(None);
+    Failure::Closed("the node had no memory for a reply".to_owned())
 }
 
 /// Copies up to `window` bytes from `from` on, and frees the rest.
