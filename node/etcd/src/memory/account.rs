@@ -183,7 +183,9 @@ impl Account {
         let mut trial = self.trial.lock();
         match self.admit(Stage::Identified { share, all, max }) {
             // A call that was deferred is never answered, so its connection cannot stay.
-            Admission::Serve | Admission::Wait => _ = trial.take_if(|it| !it.has_lasting_call),
+            Admission::Serve | Admission::Wait => {
+                _ = trial.take_if(|trial| !trial.has_lasting_call)
+            }
             Admission::Hold if trial.is_some() => {}
             Admission::Close => _ = self.abort.set(Limit::TenantShare),
             Admission::Hold => {

@@ -33,7 +33,8 @@ impl Places {
     /// Whether a connection that has `waited` gets a trial. It waits only for what ends soon, because idle clients
     /// keep their places for seconds.
     pub fn admit(&self, usage: Usage, waited: Duration) -> Admission {
-        let [all, young] = [&self.all, &self.young].map(|it| Arc::strong_count(it) as u64 - 1);
+        let [all, young] =
+            [&self.all, &self.young].map(|places| Arc::strong_count(places) as u64 - 1);
         let is_full = all >= usage.negligible() / MEMORY_CONNECTION_BYTES;
         if usage.is_busy() || waited >= TRIAL_WAIT || (is_full && young < all / 2) {
             Admission::Hold

@@ -455,7 +455,11 @@ fn indexed_changes(
         let (key, end) = range.ends();
         KeyRange::new(key, end)
     });
-    let lock = || Some(RwLockReadGuard::map(view.readable().ok()?, |it| &it.index));
+    let lock = || {
+        Some(RwLockReadGuard::map(view.readable().ok()?, |core| {
+            &core.index
+        }))
+    };
     KeyIndex::changes(lock, ranges, from, to, WATCH_INDEX_KEYS_MAX)
 }
 

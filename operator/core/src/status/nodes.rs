@@ -100,7 +100,11 @@ pub(super) fn slow(inputs: Inputs<'_>) -> impl Iterator<Item = Problem> {
 
 /// The problem of `SlowNodes` if the large reads of some nodes get no turn.
 pub(super) fn delayed_reads(inputs: Inputs<'_>) -> Option<Problem> {
-    let is_delaying = |facts: &NodeFacts| facts.live().is_some_and(|it| it.pressure.delays_reads());
+    let is_delaying = |facts: &NodeFacts| {
+        facts
+            .live()
+            .is_some_and(|live| live.pressure.delays_reads())
+    };
     let nodes = inputs.observation.all_nodes();
     let names = nodes.filter_map(|(name, facts)| is_delaying(facts).then_some(name.as_str()));
     let names = Vec::from_iter(names);
