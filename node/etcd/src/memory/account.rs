@@ -184,7 +184,7 @@ impl Account {
         match self.admit(Stage::Identified { share, all, max }) {
             // A call that was deferred is never answered, so its connection cannot stay.
             Admission::Serve | Admission::Wait => {
-                _ = trial.take_if(|trial| !trial.has_lasting_call)
+                _ = trial.take_if(|trial| !trial.has_lasting_call);
             }
             Admission::Hold if trial.is_some() => {}
             Admission::Close => _ = self.abort.set(Limit::TenantShare),
