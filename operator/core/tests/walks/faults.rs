@@ -270,6 +270,16 @@ pub fn add_capacity(sim: &mut Sim) {
     sim.host_memory.clear();
 }
 
+/// The operator leaves the only member of a group to the drain, which no annotation or budget blocks.
+fn evict_members_from_expiring_hosts(sim: &mut Sim) {
+    let is_expiring = |host: &String| sim.hosts[host] == Host::Expiring;
+    let pods = sim.pods.iter();
+    let members = pods.filter(|(_, pod)| pod.never_promoted && pod.host.iter().any(is_expiring));
+    for name in Vec::from_iter(members.map(|(name, _)| name.clone())) {
+        sim.delete_pod(&name);
+    }
+}
+
 /// Ends all faults. Lost volumes stay lost, and Karpenter goes on.
 pub fn recover_all(sim: &mut Sim) {
     sim.broken.retain(|name| !name.starts_with("db-"));
@@ -279,6 +289,7 @@ pub fn recover_all(sim: &mut Sim) {
             sim.set_host(&host, |_| Host::Ready);
         }
     }
+    evict_members_from_expiring_hosts(sim);
     add_capacity(sim);
     sim.quotas.clear();
     sim.is_throttled = false;

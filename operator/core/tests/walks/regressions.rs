@@ -402,3 +402,13 @@ fn a_full_node_with_a_deleted_pvc_stays_beside_a_full_primary_while_another_is_d
     ];
     assert_passes(4, &[LocalVolumes], &events);
 }
+
+#[test]
+fn the_only_member_of_a_group_is_updated_once_its_expiring_host_evicts_it() {
+    let events = [
+        (Change(ReplicaGroups), 1),
+        (Fault(FollowerHostsExpire), 0),
+        (Change(PodSettings), 0),
+    ];
+    assert_passes(1, &[], &events);
+}

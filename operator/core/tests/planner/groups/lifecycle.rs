@@ -89,6 +89,17 @@ fn updated_pod_that_does_not_start_stops_the_rolling_update() {
 }
 
 #[test]
+fn update_of_the_only_member_says_that_it_waits_for_an_eviction() {
+    let mut observation = outdated();
+    observation.cluster.groups[0].members.truncate(1);
+    observation.replicas.retain(|name, _| name == "db-eu-1");
+    observation.member_pod(1).cordoned = true;
+    let plan = steady_plan(&observation);
+    assert_eq!(changes(&plan), [""; 0]);
+    assert!(plan.to_string().contains("until it is evicted"), "{plan}");
+}
+
+#[test]
 fn only_member_is_not_replaced_while_it_may_be_partitioned() {
     let mut observation = outdated();
     observation.cluster.groups[0].members.truncate(1);
