@@ -44,15 +44,19 @@ impl Planner<'_> {
         let observation = self.ctx.observation;
         let wanted = observation.cluster.wanted.iter().rev();
         // A pod on a host that is down could not terminate.
-        let mut queue: Vec<(&str, Due<'_>)> = wanted
+        let (kept, mut queue): (Vec<_>, Vec<_>) = wanted
             .filter(|name| {
                 observation
                     .node(name)
                     .is_some_and(|facts| !facts.host.is_down())
             })
             .filter_map(|name| Some((name.as_str(), rollout::due(observation, name)?)))
-            .filter(|(_, due)| !due.role_only)
-            .collect();
+            .partition(|(_, due)| due.role_only);
+        if queue.is_empty()
+            && let Some((name, due)) = kept.iter().find(|(_, due)| due.update_blocked)
+        {
+            return self.defer_update(format!("replace {name}"), due.why_kept());
+        }
         if queue.is_empty() || self.plan.deletes_a_pod() {
             return;
         }

@@ -31,7 +31,7 @@ pub(crate) struct Due<'a> {
     /// The pod stays, as on a cordoned host, and only its role moves to another node.
     pub role_only: bool,
     /// The pod also needs an update, but a replacement could not be scheduled.
-    pub(super) update_blocked: bool,
+    pub update_blocked: bool,
     /// The kubelet will restart the container, and a replacement pod might do worse.
     pub may_recover: bool,
     /// The node is full, and its replacement has more space.
