@@ -13,9 +13,9 @@ mod store;
 mod tokens;
 
 pub(crate) use access::{Access, Permission};
-pub(crate) use credentials::ROLE_PREFIX as CREDENTIAL_ROLE_PREFIX;
 pub use options::AuthOptions;
 pub(crate) use password::{Passwords, read_password_file};
+pub(crate) use store::CREDENTIAL_ROLE_PREFIX;
 pub(crate) use store::{AuthStore, ENABLED_KEY, KEY_PREFIX, Published, ROOT, TOKEN_KEY};
 pub(crate) use tokens::{Tokens, new_token_key};
 

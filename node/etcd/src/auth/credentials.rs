@@ -16,10 +16,8 @@ use std::ops::Bound;
 
 use standby_core::credentials::{Credential, Credentials};
 
-use super::store::AuthStore;
+use super::store::{AuthStore, CREDENTIAL_ROLE_PREFIX};
 use crate::pb::commandpb::auth_change::Change;
-
-pub(crate) const ROLE_PREFIX: &str = "standby.dev:";
 
 impl AuthStore {
     /// Whether `credential` is the valid one of `user`. A store without a record has been written only by
@@ -47,9 +45,10 @@ impl AuthStore {
             return Vec::new();
         }
         let Credentials { author, issued, .. } = &wanted;
-        let role = |(user, credential)| format!("{ROLE_PREFIX}{author}:{user}:{credential}");
+        let role =
+            |(user, credential)| format!("{CREDENTIAL_ROLE_PREFIX}{author}:{user}:{credential}");
         let mut roles = Vec::from_iter(wanted.valid.iter().map(role));
-        roles.push(format!("{ROLE_PREFIX}{author}:{issued}"));
+        roles.push(format!("{CREDENTIAL_ROLE_PREFIX}{author}:{issued}"));
 
         let surplus = self.credential_roles().filter(|role| !roles.contains(role));
         let (serials, withdrawn): (Vec<_>, Vec<_>) =
@@ -96,11 +95,11 @@ impl AuthStore {
     }
 
     fn credential_roles(&self) -> impl Iterator<Item = &String> {
-        let from_prefix = (Bound::Included(ROLE_PREFIX), Bound::Unbounded);
+        let from_prefix = (Bound::Included(CREDENTIAL_ROLE_PREFIX), Bound::Unbounded);
         let roles = self.roles.range::<str, _>(from_prefix);
         roles
             .map(|(role, _)| role)
-            .take_while(|role| role.starts_with(ROLE_PREFIX))
+            .take_while(|role| role.starts_with(CREDENTIAL_ROLE_PREFIX))
     }
 }
 

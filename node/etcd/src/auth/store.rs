@@ -19,7 +19,6 @@ use prost::Message;
 use standby_core::credentials::Credentials;
 use tokio::sync::watch;
 
-use super::credentials;
 use super::ranges::KeySet;
 use crate::limits::{AUTH_ITEM_BYTES, AUTH_RECORD_COPIES};
 use crate::pb::authpb::{self, permission::Type};
@@ -34,6 +33,8 @@ pub(super) const USER_PREFIX: &[u8] = b"uu";
 
 /// The name of the user that must exist while auth is on, and of the role that may do everything.
 pub(crate) const ROOT: &str = "root";
+/// Starts the names of the roles that record which certificates are valid.
+pub(crate) const CREDENTIAL_ROLE_PREFIX: &str = "standby.dev:";
 /// The revision of etcd's auth store before any change.
 const FIRST_REVISION: u64 = 1;
 
@@ -194,7 +195,7 @@ impl AuthStore {
             self.permitted.remove(name);
             self.roles.remove(name);
         }
-        if name.starts_with(credentials::ROLE_PREFIX) {
+        if name.starts_with(CREDENTIAL_ROLE_PREFIX) {
             self.credentials = self.read_credentials().into();
         }
         let holders = self.users.iter().filter(|(_, user)| user.has_role(name));
